@@ -184,13 +184,17 @@ pub mod io {
     pub use crate::io::ownership::Ownership;
     pub use crate::io::preflight::{AddressObstacle, Preflight, PreflightRequest, SettingError};
     pub use crate::io::probe::{Aliases, GrpcCall, UrlProbe, is_link_local};
-    pub use crate::io::secret_files::{ExposedFiles, SecretFiles};
+    pub use crate::io::secret_files::{ExposedFiles, InspectedFiles, SecretFiles};
     pub use crate::io::tls::{TlsFiles, TlsOutcome, Validity};
 }
 
 pub mod model {
     pub mod marker {
         pub use crate::model::marker::verify_round_trip;
+    }
+
+    pub mod encryption {
+        pub use crate::model::encryption::{OVERHEAD, verify_envelope};
     }
 
     pub mod traefik {

@@ -91,6 +91,8 @@ fn flag(setting: &Setting, slot: &Slot<'_>) -> Option<Arg> {
         | Slot::ServiceChecks(_)
         | Slot::Tls(_)
         | Slot::SiteChecks(_)
+        | Slot::EncryptedPrefixes(_)
+        | Slot::KvKeys(_)
         | Slot::KvTokens(_)
         | Slot::Duties(_) => flag.value_parser(text::<Text>()).action(ArgAction::Append),
     };
@@ -169,6 +171,8 @@ fn take(setting: &Setting, name: &str, slot: Slot<'_>, matches: &ArgMatches) -> 
         | Slot::ServiceChecks(_)
         | Slot::Tls(_)
         | Slot::SiteChecks(_)
+        | Slot::EncryptedPrefixes(_)
+        | Slot::KvKeys(_)
         | Slot::KvTokens(_)
         | Slot::Duties(_) => {
             unreachable!("only files have lists of objects")

@@ -140,6 +140,7 @@ impl Agent {
             KvClient::Api(id) => self.respond(id, Response::Kv(answer), out),
             KvClient::Files(scope) => self.send(files::Input::Value(&scope, answer.outcome), out),
             KvClient::Preview(scope) => self.answer_preview(Answer::Value(&scope, answer.outcome), out),
+            KvClient::Recheck => unreachable!("the store feature keeps that answer"),
         }
     }
 

@@ -76,7 +76,10 @@ impl Agent {
             Input::StoreLogFound => self.send(store::Input::LogFound, out),
             Input::DirectoryListed(names) => self.send(store::Input::Listed(&names), out),
             Input::Mounts(found) => self.send(files::Input::Mounts(*found), out),
-            Input::Exposed(files) => with_cx!(self, out, |cx| self.ops.security.on_files(&files, cx)),
+            Input::Exposed(files) => with_cx!(self, out, |cx| self.ops.security.on_files(&files, &[], cx)),
+            Input::Inspected(files) => {
+                with_cx!(self, out, |cx| self.ops.security.on_files(&files.exposed, &files.writable, cx));
+            }
             Input::TlsLoaded { address, outcome } => {
                 with_cx!(self, out, |cx| self.ops.local.tls.on_loaded(&address, &outcome, cx));
             }

@@ -8,8 +8,9 @@ use super::rpc::equal_in_constant_time;
 use crate::config::entry::kv_token::KvToken;
 use crate::config::{Changes, Settings};
 use crate::model::account::Account;
+use crate::model::kv::{is_below, trees_overlap};
 use crate::text::escape;
-use villein_core::internal::store::kv::{self, Change, Op, Query, Scope};
+use villein_core::internal::store::kv::{self, Change, Op, Query, Scope, Verb};
 use villein_core::text::Text;
 use villein_rpc::internal::AnyRequest as Request;
 use villein_sorted::internal::StableSort;
@@ -138,9 +139,30 @@ pub(crate) fn token_name(account: Account, settings: &Settings) -> String {
     }
 }
 
-/// The prefixes of the store that a client may read, and for each whether it may write there.
+/// The prefixes of the store that a client may use.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Grant(Vec<(Text, bool)>);
+pub(crate) struct Grant(Vec<Access>);
+
+#[derive(Clone, Debug)]
+struct Access {
+    prefix: Text,
+    writes: bool,
+    /// The encrypted prefixes that a loopback entry does not name. Otherwise `"*"` would decrypt them for every local user.
+    except: Vec<Text>,
+}
+
+impl Access {
+    fn covers(&self, key: &[u8], writes: bool) -> bool {
+        key.starts_with(&self.prefix)
+            && (self.writes || !writes)
+            && !self.except.iter().any(|prefix| is_below(key, prefix))
+    }
+
+    /// The exceptions that have a part in this tree.
+    fn gaps_in<'a>(&'a self, tree: &'a [u8]) -> impl Iterator<Item = &'a Text> {
+        self.except.iter().filter(|prefix| trees_overlap(tree, prefix))
+    }
+}
 
 impl Grant {
     pub(crate) const UNCOVERED: &str =
@@ -149,7 +171,7 @@ impl Grant {
     pub(crate) const WITHDRAWN: &str = "a reload has withdrawn the access to these keys: see kv_tokens";
 
     pub(crate) fn all() -> Grant {
-        Grant(vec![(Text::default(), true)])
+        Grant(vec![Access { prefix: Text::default(), writes: true, except: Vec::new() }])
     }
 
     pub(crate) fn of(token: &[u8], settings: &Settings) -> Grant {
@@ -158,7 +180,13 @@ impl Grant {
             .kv_tokens
             .iter()
             .filter(|entry| equal_in_constant_time(token, entry.token.reveal()));
-        Grant(own.map(|entry| (entry.prefix.clone(), entry.writes)).collect())
+        let access = |entry: &KvToken| {
+            let encrypted = settings.dynamic.encrypted_prefixes.0.iter().map(|prefix| &prefix.name);
+            let except =
+                encrypted.filter(|prefix| entry.token.is_empty() && !is_below(&entry.prefix, prefix));
+            Access { prefix: entry.prefix.clone(), writes: entry.writes, except: except.cloned().collect() }
+        };
+        Grant(own.map(access).collect())
     }
 
     /// What the entries without a token grant.
@@ -176,22 +204,22 @@ impl Grant {
     }
 
     pub(crate) fn writes(&self) -> bool {
-        self.0.iter().any(|(_, writes)| *writes)
+        self.0.iter().any(|access| access.writes)
     }
 
     pub(crate) fn covers(&self, key: &[u8], writes: bool) -> bool {
-        self.0.iter().any(|(prefix, may_write)| key.starts_with(prefix) && (*may_write || !writes))
+        self.0.iter().any(|access| access.covers(key, writes))
     }
 
     /// Whether it covers some of the keys with this prefix.
     pub(crate) fn overlaps(&self, tree: &[u8]) -> bool {
-        self.0.iter().any(|(prefix, _)| tree.starts_with(prefix) || prefix.starts_with(tree))
+        self.0.iter().any(|access| access.covers(tree, false) || access.prefix.starts_with(tree))
     }
 
     /// Its prefixes within a tree, in their order, without those that another one covers.
     pub(crate) fn prefixes_in(&self, tree: &[u8]) -> Vec<Text> {
-        let within = self.0.iter().filter(|(prefix, _)| prefix.starts_with(tree));
-        let mut prefixes: Vec<Text> = within.map(|(prefix, _)| prefix.clone()).collect();
+        let within = self.0.iter().filter(|access| access.prefix.starts_with(tree));
+        let mut prefixes: Vec<Text> = within.map(|access| access.prefix.clone()).collect();
         prefixes.stable_sort();
         prefixes.dedup_by(|later, earlier| later.starts_with(earlier));
         prefixes
@@ -199,13 +227,16 @@ impl Grant {
 
     /// Whether it allows all that `other` does.
     pub(crate) fn includes(&self, other: &Grant) -> bool {
-        other.0.iter().all(|(prefix, writes)| self.covers(prefix, *writes))
+        other.0.iter().all(|used| {
+            let mut covering = self.0.iter().filter(|access| access.covers(&used.prefix, used.writes));
+            covering.any(|access| access.gaps_in(&used.prefix).all(|gap| used.except.contains(gap)))
+        })
     }
 
     /// The part that a request relies on. A reload that withdraws only other parts leaves the request alone.
     pub(crate) fn used_by(&self, request: &kv::Request) -> Grant {
         let of_ops = |ops: &[Op]| ops.iter().map(|op| (op.key.clone(), op.verb.writes())).collect();
-        let mut used: Vec<(Text, bool)> = match request {
+        let used: Vec<(Text, bool)> = match request {
             kv::Request::Read(read, _) => match &read.query {
                 Query::Get(Scope::Key(key)) => vec![(key.clone(), false)],
                 Query::Get(Scope::Tree(tree)) | Query::Names { prefix: tree, .. } => {
@@ -218,14 +249,23 @@ impl Grant {
             kv::Request::Write(Change::Transaction(ops)) => of_ops(ops),
             kv::Request::Write(_) | kv::Request::Renew(_) => return self.clone(),
         };
-        used.retain(|(prefix, writes)| self.covers(prefix, *writes));
-        Grant(used)
+        let narrowed = |(prefix, writes): (Text, bool)| {
+            let covering = self.0.iter().filter(|access| access.covers(&prefix, writes));
+            let widest = covering.min_by_key(|access| access.gaps_in(&prefix).count())?;
+            Some(Access { except: widest.except.clone(), prefix, writes })
+        };
+        Grant(used.into_iter().filter_map(narrowed).collect())
     }
 
     /// Whether it covers all of a request. The ID of a session is enough to end it, so listing them needs full access.
     pub(crate) fn allows(&self, request: &kv::Request) -> bool {
-        let covers_all =
-            |ops: &[Op]| !self.is_empty() && ops.iter().all(|op| self.covers(&op.key, op.verb.writes()));
+        let covers_op = |op: &Op| {
+            // The result of a read is filtered, but a deletion takes the whole tree.
+            let is_whole =
+                |access: &Access| op.verb != Verb::DeleteTree || access.gaps_in(&op.key).next().is_none();
+            self.0.iter().any(|access| access.covers(&op.key, op.verb.writes()) && is_whole(access))
+        };
+        let covers_all = |ops: &[Op]| !self.is_empty() && ops.iter().all(covers_op);
         match request {
             kv::Request::Read(read, _) => match &read.query {
                 Query::Get(Scope::Key(key) | Scope::Tree(key)) | Query::Names { prefix: key, .. } => {

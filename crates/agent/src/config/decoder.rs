@@ -359,6 +359,8 @@ impl Decoder {
             (Slot::KvTokens(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Tls(place), Json::List(items)) => self.records(name, items, place),
             (Slot::SiteChecks(place), Json::List(items)) => self.records(name, items, place),
+            (Slot::EncryptedPrefixes(place), Json::List(items)) => self.records(name, items, place),
+            (Slot::KvKeys(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Services(place), Json::List(items)) => self.records(name, items, place),
             (Slot::ServiceChecks(place), Json::List(items)) => self.records(name, items, place),
             (slot, other) => self.reject_type((line, name), &slot, &other),
@@ -420,6 +422,8 @@ impl Decoder {
             | Slot::Duties(_)
             | Slot::Tls(_)
             | Slot::SiteChecks(_)
+            | Slot::EncryptedPrefixes(_)
+            | Slot::KvKeys(_)
             | Slot::KvTokens(_)
             | Slot::Services(_)
             | Slot::ServiceChecks(_) => {

@@ -92,6 +92,7 @@ pub fn key_errors(file: &RawConfig) -> Vec<Diagnostic> {
     errors.extend(entries(&file.checks, check::parse).errors);
     errors.extend(entries(&file.kv_tokens, super::entry::kv_token::parse).errors);
     errors.extend(super::entry::site_check::all(&file.site_checks).errors);
+    errors.extend(super::entry::encrypted_prefix::errors(file));
     errors.extend(entries(&file.tls, super::entry::tls::parse).errors);
     errors.extend(duty::validate(file).errors);
     errors.extend(entries(&file.services, service::parse).errors);

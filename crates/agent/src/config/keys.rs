@@ -252,7 +252,7 @@ macro_rules! table {
                     exec_require_signature: Switch { key: "exec.require_signature", default: "true once this host has had keys", reload: true } needs EXEC_IF_TRUE,
                 }
                 "Logging and metrics": {
-                    /// Warnings of 'villein status' that count only as information, each as CODE or CODE:SUBJECT; 'villein doctor' shows the codes
+                    /// Warnings of 'villein status' that count only as information, each as CODE or CODE:SUBJECT, and findings of 'villein doctor -security', each as CODE; 'villein doctor' shows the codes
                     accept_warnings: Texts { reload: true } checked by values::accepted_warnings,
                 }
             }
@@ -264,6 +264,12 @@ macro_rules! table {
                 "Service discovery": {
                     /// Keep registrations of the Consul API that share an address and port, and return their Address as it was sent, as Consul does
                     exact_registrations: Flag { default: "false", reload: true } needs CONSUL,
+                }
+                "Keys and sessions": {
+                    /// Prefixes of the store whose values are encrypted; set them on every host
+                    encrypted_prefixes: EncryptedPrefixes { reload: true },
+                    /// Encryption keys for those prefixes; put them in a file with mode 600, only on the hosts that need the values
+                    kv_keys: KvKeys { reload: true },
                 }
                 "Logging and metrics": {
                     /// Requests that this host sends to a site as its clients do; a failure is reported, and changes nothing
@@ -454,6 +460,30 @@ macro_rules! table {
                 access: Text { default: "read" },
                 /// What the log calls the token when it changes a key
                 name: Text {},
+            }
+        }
+
+        $generate! {
+            /// Part of the store whose values are encrypted, as it is written in the configuration.
+            RawEncryptedPrefix: "Encrypted prefixes": {
+                /// Beginning of its keys, such as "secret/"
+                prefix: Text {},
+                /// Also accept plain values, which any member can forge, while an existing prefix is converted
+                accept_plain: Flag { default: "false" },
+            }
+        }
+
+        $generate! {
+            /// Encryption key for a prefix, as it is written in the configuration.
+            RawKvKey: "Encryption keys for prefixes": {
+                /// The prefix, exactly as it is written in `encrypted_prefixes`
+                prefix: Text {},
+                /// Name of the key, such as "2027-01"; it is stored with each value, and must be the same on all hosts
+                id: Text {},
+                /// The key in base64; generate one with 'villein keygen'
+                key: Secret {},
+                /// Encrypt new values with this key; the other keys of the prefix only decrypt
+                encrypts: Flag { default: "false" },
             }
         }
 

@@ -107,6 +107,8 @@ fn merge_slots(merged: &mut RawConfig, later: &mut RawConfig, typed: bool) {
             (Slot::KvTokens(place), Slot::KvTokens(value)) => place.append(value),
             (Slot::Tls(place), Slot::Tls(value)) => place.append(value),
             (Slot::SiteChecks(place), Slot::SiteChecks(value)) => place.append(value),
+            (Slot::EncryptedPrefixes(place), Slot::EncryptedPrefixes(value)) => place.append(value),
+            (Slot::KvKeys(place), Slot::KvKeys(value)) => place.append(value),
             (Slot::Services(place), Slot::Services(value)) => place.append(value),
             (place, value) => unreachable!("two files have the same table: {place:?} {value:?}"),
         }

@@ -8,6 +8,7 @@ use super::entry::check::{self, CheckRule};
 use super::entry::consul;
 use super::entry::docker::DockerRule;
 use super::entry::duty::{self, DutyRule, LeaseScope};
+use super::entry::encrypted_prefix;
 use super::entry::entries;
 use super::entry::exec::Allowed;
 use super::entry::file::{self, FileRule};
@@ -22,9 +23,12 @@ use crate::io::tls::TlsFiles;
 use crate::io::{Aliases, ProcessEnv, Sink};
 use crate::model::alerts::Group;
 use crate::model::domain::Domain;
+use crate::model::encryption::EncryptedPrefixes;
+use crate::model::exposure;
 use crate::model::problem::Acceptance;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use villein_core::config::Config as NodeConfig;
 use villein_core::crypto::Key;
 use villein_core::note::Level;
@@ -119,11 +123,13 @@ pub(crate) struct Dynamic {
     pub(crate) tls: Vec<TlsFiles>,
     pub(crate) kv_tokens: Vec<KvToken>,
     pub(crate) kv_optional: bool,
+    pub(crate) encrypted_prefixes: Arc<EncryptedPrefixes>,
     pub(crate) site_checks: Vec<site_check::SiteCheck>,
     pub(crate) keeps_registrations: bool,
     pub(crate) has_exact_registrations: bool,
     pub(crate) accepts_single_voter: bool,
     pub(crate) accepted_warnings: Vec<Acceptance>,
+    pub(crate) accepted_findings: Vec<exposure::Kind>,
     pub(crate) store_id: Option<u64>,
     /// The valid `encrypt_key`, if any. Only a restart applies it; status compares it with the key in use.
     pub(crate) configured_key: Option<Key>,
@@ -283,10 +289,16 @@ impl Dynamic {
             kv_tokens: entries(&file.kv_tokens, kv_token::parse).strict()?,
             site_checks: site_check::all(&file.site_checks).strict()?,
             kv_optional: values::on(file.kv_optional),
+            encrypted_prefixes: encrypted_prefix::all(file)?.into(),
             keeps_registrations: values::on(file.keep_registrations),
             has_exact_registrations: values::on(file.exact_registrations),
             accepts_single_voter: values::on(file.accept_single_voter),
             accepted_warnings: values::accepted_warnings(file)?,
+            accepted_findings: file
+                .accept_warnings
+                .iter()
+                .filter_map(|entry| exposure::Kind::acceptable(entry))
+                .collect(),
             store_id: values::store_id(file)?,
             duties: duty::validate_merged(file).map(|()| duty::rules(&file.duties, scope))?,
             services: services?,
@@ -295,6 +307,11 @@ impl Dynamic {
             leave_on_terminate: values::on(file.leave_on_terminate),
             skip_leave_on_interrupt: values::on(file.skip_leave_on_interrupt),
         })
+    }
+
+    /// Whether an entry of `kv_tokens` has a token, and is not for loopback.
+    pub(crate) fn has_kv_token(&self) -> bool {
+        self.kv_tokens.iter().any(|entry| !entry.token.is_empty())
     }
 
     /// The duties of this host that need voters.

@@ -92,6 +92,10 @@ pub enum Slot<'a> {
     Tls(&'a mut Vec<RawTls>),
     /// Site checks.
     SiteChecks(&'a mut Vec<RawSiteCheck>),
+    /// List of encrypted prefixes; later ones are appended.
+    EncryptedPrefixes(&'a mut Vec<RawEncryptedPrefix>),
+    /// List of their encryption keys; later ones are appended.
+    KvKeys(&'a mut Vec<RawKvKey>),
 }
 
 impl Slot<'_> {
@@ -108,6 +112,8 @@ impl Slot<'_> {
             Slot::KvTokens(list) => Some(list.len()),
             Slot::Tls(list) => Some(list.len()),
             Slot::SiteChecks(list) => Some(list.len()),
+            Slot::EncryptedPrefixes(list) => Some(list.len()),
+            Slot::KvKeys(list) => Some(list.len()),
             _ => None,
         }
     }
@@ -162,6 +168,8 @@ macro_rules! field {
     (KvTokens) => { Vec<RawKvToken> };
     (Tls) => { Vec<RawTls> };
     (SiteChecks) => { Vec<RawSiteCheck> };
+    (EncryptedPrefixes) => { Vec<RawEncryptedPrefix> };
+    (KvKeys) => { Vec<RawKvKey> };
 }
 
 pub(super) use field;

@@ -14,6 +14,7 @@ use crate::config::kept;
 use crate::io::{ConfigFile, Sink};
 use crate::limits::ACCEPTED_WARNINGS;
 use crate::model::domain::Domain;
+use crate::model::exposure;
 use crate::model::problem::Acceptance;
 use crate::model::service::SERVICES;
 use crate::model::tags::UNAVAILABLE_TAG;
@@ -370,7 +371,9 @@ pub fn conflicts(file: &RawConfig) -> Vec<Problem> {
     ];
     let conflicts = conflicts.into_iter().filter_map(|(key, reason)| Some((key.to_owned(), reason?)));
     let conflicts = conflicts.map(|(key, reason)| Problem { key, reason, ..Problem::default() });
-    conflicts.chain(super::entry::tls::unmatched(file).map(Problem::from)).collect()
+    let of_entries =
+        super::entry::tls::unmatched(file).chain(super::entry::encrypted_prefix::conflicts(file));
+    conflicts.chain(of_entries.map(Problem::from)).collect()
 }
 
 /// Version of the Serf protocol to speak.
@@ -512,7 +515,8 @@ pub(crate) fn accepted_warnings(file: &RawConfig) -> Result<Vec<Acceptance>, Str
             "the limit is {ACCEPTED_WARNINGS} entries; a code without a subject stands for all subjects"
         )));
     }
-    file.accept_warnings.iter().map(|entry| Acceptance::parse(&entry.to_string()).map_err(invalid)).collect()
+    let of_problems = file.accept_warnings.iter().filter(|entry| exposure::Kind::acceptable(entry).is_none());
+    of_problems.map(|entry| Acceptance::parse(&entry.to_string()).map_err(invalid)).collect()
 }
 
 pub(crate) fn store_id(file: &RawConfig) -> Result<Option<u64>, String> {

@@ -3,13 +3,13 @@
 //! Each connection bounds its own buffers, but an account can have thousands. Invariant: a result that several connections
 //! share counts once for each account.
 
-use super::request::KvAnswer;
+use super::request::{KvAnswer, KvFailure};
 use crate::io::Conn;
 use crate::limits::ACCOUNT_BUFFERS;
 use crate::model::account::{Account, Ledger};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use villein_core::internal::store::kv::{Error, Found, Limit, Outcome};
+use villein_core::internal::store::kv::{Error, Found, Limit};
 
 #[derive(Debug, Default)]
 pub(crate) struct Buffers {
@@ -39,13 +39,21 @@ impl Buffers {
         self.ledger.is_exhausted(account, ACCOUNT_BUFFERS)
     }
 
-    /// The outcome that a client gets. The size of a result is unknown until it arrives, so it may still be refused then.
-    pub(crate) fn admit(&self, KvAnswer { account, is_read, outcome }: KvAnswer) -> Outcome {
-        match outcome? {
+    /// The outcome for a client that gets the values of the keys for which `shows_value` holds. The size of a result is unknown
+    /// until it arrives, so it may still be refused then.
+    pub(crate) fn admit(
+        &self,
+        KvAnswer { account, is_read, outcome, faults }: KvAnswer,
+        shows_value: impl Fn(&[u8]) -> bool,
+    ) -> Result<Arc<Found>, KvFailure> {
+        if let Some(fault) = faults.iter().find(|fault| shows_value(&fault.key)) {
+            return Err(KvFailure::Unreadable { fault: fault.clone(), has_written: !is_read });
+        }
+        match outcome.map_err(KvFailure::Store)? {
             found if !self.is_full(account) => Ok(found),
-            _ if is_read => Err(Error::Exceeds(Limit::Unread)),
+            _ if is_read => Err(KvFailure::Store(Error::Exceeds(Limit::Unread))),
             found if found.entries().all(|(_, entry)| entry.value.is_empty()) => Ok(found),
-            _ => Err(Error::ResultDropped),
+            _ => Err(KvFailure::Store(Error::ResultDropped)),
         }
     }
 

@@ -6,6 +6,7 @@
 use crate::io::Conn;
 use crate::model::account::Account;
 use crate::model::drain::{DrainKind, DrainReason};
+use crate::model::encryption::{EncryptedPrefixes, KeyFault, Mode};
 use crate::model::service::consul_check::{ConsulCheck, Heartbeat};
 use std::sync::Arc;
 use villein_core::internal::store::kv;
@@ -69,6 +70,8 @@ pub(crate) enum KvClient {
     Files(kv::Scope),
     /// The preview of a generated file, which reads this scope once.
     Preview(kv::Scope),
+    /// The store feature itself, which reads encrypted values again that did not verify.
+    Recheck,
 }
 
 /// A request for keys or sessions that has passed the permission check.
@@ -80,6 +83,8 @@ pub(crate) struct KvAsk {
     pub(crate) author: String,
     /// Set for a read that finds nothing, because its client may not see those keys.
     pub(crate) is_hidden: bool,
+    /// Whether the result keeps its values as they are stored.
+    pub(crate) wants_ciphertext: bool,
 }
 
 /// Its outcome, which the client gets through [`Buffers::admit`](super::buffers::Buffers::admit).
@@ -88,12 +93,48 @@ pub(crate) struct KvAnswer {
     pub(crate) account: Account,
     pub(crate) is_read: bool,
     pub(crate) outcome: kv::Outcome,
+    /// The encrypted values of the result that cannot be read, and are empty there.
+    pub(crate) faults: Arc<[KeyFault]>,
+}
+
+/// Why a client gets no result.
+#[derive(Debug)]
+pub(crate) enum KvFailure {
+    Store(kv::Error),
+    Unreadable { fault: KeyFault, has_written: bool },
 }
 
 impl KvAsk {
-    pub(crate) fn new(request: kv::Request, account: Account, author: impl FnOnce() -> String) -> Box<KvAsk> {
+    /// The request of an API client, with its values encrypted.
+    pub(crate) fn of_client(
+        mut request: kv::Request,
+        (prefixes, mode): (&EncryptedPrefixes, Mode),
+        account: Account,
+        author: impl FnOnce() -> String,
+    ) -> Result<Box<KvAsk>, KeyFault> {
+        if let kv::Request::Write(kv::Change::Transaction(ops)) = &mut request {
+            prefixes.encrypt(ops, mode)?;
+        }
         let author = if let kv::Request::Write(_) = request { author() } else { String::new() };
-        Box::new(KvAsk { request, account, author, is_hidden: false })
+        Ok(Box::new(KvAsk {
+            request,
+            account,
+            author,
+            is_hidden: false,
+            wants_ciphertext: mode == Mode::Export,
+        }))
+    }
+
+    /// A read for generated files, which verify encrypted values themselves, because they store them.
+    pub(crate) fn of_files(scope: kv::Scope, block: Option<kv::Block>) -> Box<KvAsk> {
+        let request = kv::Request::Read(kv::Read { query: kv::Query::Get(scope), is_stale: true }, block);
+        Box::new(KvAsk {
+            request,
+            account: Account::Templates,
+            author: String::new(),
+            is_hidden: false,
+            wants_ciphertext: true,
+        })
     }
 }
 

@@ -5,7 +5,7 @@
 use super::mounts::FoundMounts;
 use super::ownership::Ownership;
 use super::preflight::{Preflight, PreflightRequest};
-use super::secret_files::{ExposedFiles, SecretFiles};
+use super::secret_files::{ExposedFiles, InspectedFiles, SecretFiles};
 use super::table::enum_table;
 use super::tls::{TlsFiles, TlsOutcome, Validity};
 use super::{
@@ -233,7 +233,7 @@ enum_table! {
             /// What the listener uses now.
             outcome: TlsOutcome,
         },
-        /// The answer to `FindExposed`. There is none if the driver has no room for the job.
+        /// The answer to `FindExposed` in the recordings of release 0.7.
         Exposed(Box<ExposedFiles>),
         /// The answer to `Sync`. If a write or the sync has failed, `StoreFailed` or `KeepFailed` has come before.
         Synced(SyncTarget),
@@ -255,6 +255,8 @@ enum_table! {
             /// Its dates.
             validity: Validity,
         },
+        /// The answer to `FindExposed`. There is none if the driver has no room for the job.
+        Inspected(Box<InspectedFiles>),
     }
 
     /// Action that the driver performs for the agent.

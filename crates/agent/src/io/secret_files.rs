@@ -23,3 +23,12 @@ pub struct ExposedFiles {
     /// The paths that could not be inspected, each with the reason.
     pub failed: Vec<(Vec<u8>, String)>,
 }
+
+/// The same result, with what release 0.8 has added. Recordings fix the form of [`ExposedFiles`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InspectedFiles {
+    /// The files with secrets.
+    pub exposed: ExposedFiles,
+    /// The files and directories through which every user can change the configuration.
+    pub writable: Vec<Vec<u8>>,
+}

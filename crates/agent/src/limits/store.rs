@@ -82,3 +82,9 @@ pub(crate) const BOOTSTRAP_PAUSE: Duration = Duration::from_secs(5);
 
 /// Members of a large cluster with that setting that check the join addresses in each `retry_interval`, at least.
 pub(crate) const BOOTSTRAP_DIALERS: u32 = 20;
+
+/// Encrypted values that do not verify, and that one host reports. One is reason enough to look at the whole prefix.
+pub(crate) const UNVERIFIED_KEYS: usize = 16;
+
+/// Pause between two reads of those that clients have met, which show whether they have been repaired.
+pub(crate) const UNVERIFIED_RECHECK: Duration = Duration::from_secs(3);

@@ -1,4 +1,4 @@
-//! The findings of `doctor -security`. They are not problems: `status`, alerts and `accept_warnings` never see them.
+//! The findings of `doctor -security`. They are not problems: `status` and alerts never see them.
 //!
 //! Invariant: a finding names settings, addresses and paths, and never quotes a command or the contents of a file.
 
@@ -16,11 +16,33 @@ pub(crate) enum Kind {
     SecretReadable,
     RpcOpen,
     LocalChanges,
+    ConfigWritable,
+    TokenReused,
     NotExamined,
 }
 
+/// Precedes the code of a finding that its host accepts. The message has no field for that, and release 0.7 still shows it.
+const ACCEPTED: &str = "accepted:";
+
 impl Kind {
-    fn code(self) -> &'static str {
+    /// A host that was not examined can never pass.
+    pub(crate) const ACCEPTABLE: [Kind; 8] = [
+        Kind::GossipUnencrypted,
+        Kind::ExecUnsigned,
+        Kind::TokenInClear,
+        Kind::SecretReadable,
+        Kind::RpcOpen,
+        Kind::LocalChanges,
+        Kind::ConfigWritable,
+        Kind::TokenReused,
+    ];
+
+    /// The kind that an entry of `accept_warnings` names.
+    pub(crate) fn acceptable(entry: &[u8]) -> Option<Kind> {
+        Kind::ACCEPTABLE.into_iter().find(|kind| kind.code().as_bytes() == entry.trim_ascii())
+    }
+
+    pub(crate) fn code(self) -> &'static str {
         match self {
             Kind::GossipUnencrypted => "gossip-unencrypted",
             Kind::ExecUnsigned => "exec-unsigned",
@@ -28,6 +50,8 @@ impl Kind {
             Kind::SecretReadable => "secret-readable",
             Kind::RpcOpen => "rpc-open",
             Kind::LocalChanges => "local-changes",
+            Kind::ConfigWritable => "config-writable",
+            Kind::TokenReused => "token-reused",
             Kind::NotExamined => NOT_EXAMINED,
         }
     }
@@ -49,6 +73,23 @@ impl Exposure {
             is_critical: !matches!(kind, Kind::LocalChanges | Kind::NotExamined),
             what: what.to_owned(),
             remedy: remedy.to_owned(),
+        }
+    }
+
+    /// Marks it if it is of one of these kinds.
+    pub(crate) fn accept(&mut self, accepted: &[Kind]) {
+        if accepted.iter().any(|kind| kind.code() == self.code) {
+            self.code.insert_str(0, ACCEPTED);
+            self.what.insert_str(0, "accepted: ");
+            self.is_critical = false;
+        }
+    }
+
+    /// Its weight in a reply, and its code without a mark.
+    pub(crate) fn weight_and_code(&self) -> (&'static str, &str) {
+        match self.code.strip_prefix(ACCEPTED) {
+            Some(code) => ("note", code),
+            None => (if self.is_critical { "bad" } else { "odd" }, &self.code),
         }
     }
 

@@ -25,6 +25,25 @@ pub(crate) fn verb(name: &[u8], index: u64, session: SessionId) -> Option<Verb> 
     })
 }
 
+pub(crate) fn stores_value(verb: Verb) -> bool {
+    matches!(verb, Verb::Set | Verb::Cas(_) | Verb::Lock(_) | Verb::Unlock(_))
+}
+
+/// Whether a key is below a prefix in any of its spellings. The prefix must be [`cleaned`].
+pub(crate) fn is_below(key: &[u8], prefix: &[u8]) -> bool {
+    clean_bytes(key).take(prefix.len()).eq(prefix)
+}
+
+/// Whether a tree can have such a key.
+pub(crate) fn trees_overlap(tree: &[u8], prefix: &[u8]) -> bool {
+    clean_bytes(tree).zip(prefix).all(|(one, other)| one == other)
+}
+
+fn clean_bytes(name: &[u8]) -> impl Iterator<Item = &u8> {
+    let mut previous = b'/';
+    name.iter().filter(move |byte| std::mem::replace(&mut previous, **byte) != b'/' || **byte != b'/')
+}
+
 /// A session's ID as a UUID.
 pub(crate) fn session_text(id: SessionId) -> String {
     let digits = format!("{id:032x}");

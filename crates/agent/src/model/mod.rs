@@ -8,6 +8,7 @@ pub(crate) mod contact;
 pub(crate) mod domain;
 pub(crate) mod drain;
 pub(crate) mod elections;
+pub(crate) mod encryption;
 pub(crate) mod exposure;
 pub(crate) mod expulsion;
 pub(crate) mod filter;

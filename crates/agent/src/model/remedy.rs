@@ -182,6 +182,10 @@ remedies! {
     too_few_members() = "bring back the members that 'villein members' or 'villein services' shows as out, or lower 'at_least'";
     kept_instances(service) = "'villein services {service}' shows why each instance is out of service; the file is updated when one is back";
     unreadable_keys() = "see 'villein voters'";
+    missing_value_key() = "install the key file with kv_keys on this host, beside encrypted_prefixes, and run 'villein reload'";
+    unknown_value_key(key) = "add that key to kv_keys, and run 'villein reload'; if no host has it, store the value again with 'sudo villein kv put {key} -'";
+    unverified_value(key) = "if other hosts can read it, copy their key file to this one; otherwise store the right value on a host whose key encrypts, with 'sudo villein kv put {key} -', or delete the key; the log of the host that has changed it names the author";
+    unfinished_conversion(prefix) = "once all its writers encrypt, run 'sudo villein kv encrypt {prefix}', and then remove accept_plain on all hosts";
     misspelled_service() = "compare the name in the template with 'villein services', correct it, and run 'villein reload'; if the name is right, start an instance, or add file-service-misspelled to accept_warnings";
     unoffered_service() = "nothing, if the service is not in use yet; otherwise compare the name in the template with 'villein services'";
     invalid_value(key) = "store a valid value, or delete the key; to see it, run 'sudo villein kv get {key}'";

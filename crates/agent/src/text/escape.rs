@@ -22,6 +22,16 @@ pub fn block(bytes: &[u8]) -> String {
     escaped(&String::from_utf8_lossy(bytes), |character| matches!(character, '\n' | '\t'))
 }
 
+/// Escapes the control characters of one line for a pipe. Tabs and bytes that are not UTF-8 stay, as scripts expect from Serf.
+pub fn piped(bytes: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        out.extend_from_slice(escaped(chunk.valid(), |character| character == '\t').as_bytes());
+        out.extend_from_slice(chunk.invalid());
+    }
+    out
+}
+
 /// Escapes the control characters that JSON allows within its strings. The text still has the same meaning.
 pub fn json(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
@@ -83,6 +93,11 @@ fn put(out: &mut String, args: std::fmt::Arguments<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pipe_gets_no_control_character_but_all_other_bytes() {
+        assert_eq!(piped(b"a\nb\x1b[2J\t\xff\xc3\xa9"), b"a\\nb\\x1b[2J\t\xff\xc3\xa9");
+    }
 
     #[test]
     fn bidi_overrides_are_escaped() {

@@ -16,10 +16,14 @@ use villein_rpc::{Record, Response, Session};
 const REFUSED: &str = "Authentication required";
 const USER: Caller = Caller::User(1000);
 
-fn reload(cluster: &mut Cluster, settings: &Value) {
+pub(crate) fn reload(cluster: &mut Cluster, settings: &Value) {
+    reload_host(cluster, 0, settings);
+}
+
+pub(crate) fn reload_host(cluster: &mut Cluster, at: usize, settings: &Value) {
     let files = vec![ConfigFile { path: "c.json".to_owned(), bytes: settings.to_string().into() }];
-    cluster.give(0, Input::Signal(Signal::Hangup));
-    cluster.give(0, Input::ConfigRead(Ok(files.into())));
+    cluster.give(at, Input::Signal(Signal::Hangup));
+    cluster.give(at, Input::ConfigRead(Ok(files.into())));
 }
 
 fn tokens(age: &str) -> Value {

@@ -148,8 +148,11 @@ fn consul_status_names_the_leader_only_while_the_store_has_a_quorum() {
     cluster.pass(seconds(15));
     let second = answer(cluster, 3, "leader");
     let survivor = [1, 2].into_iter().find(|at| second == *peers[*at]).expect("another voter leads");
+    assert!(ask(cluster, survivor, "GET kv/none?stale", "").knows_leader);
     kill(cluster, 3 - survivor);
     cluster.pass(seconds(15));
+    let stale = ask(cluster, survivor, "GET kv/none?stale", "");
+    assert_eq!((stale.status, stale.knows_leader), (404, false));
     for at in [survivor, 3] {
         assert_eq!(answer(cluster, at, "leader"), "");
         assert_eq!(answer(cluster, at, "peers").as_array().map(Vec::len), Some(3));

@@ -2,7 +2,7 @@
 
 use crate::lab::cluster::Cluster;
 use serde_json::{Value, json};
-use villein_agent::io::{Caller, Conn};
+use villein_agent::io::{Caller, Conn, Input, Signal};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::Request;
@@ -13,7 +13,7 @@ use villein_rpc::request::{Doctor, ForceLeave, Key, StatusOf};
 use villein_rpc::response::{Finding, FromReply, KeyReport, ResponseHeader, Status};
 
 pub(crate) const CLIENT: u64 = 1;
-const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
+pub(crate) const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
 
 pub(crate) fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
@@ -355,4 +355,19 @@ fn last_host_stops_looking_for_its_cluster_once_the_others_are_removed() {
     }
     cluster.pass(seconds(6));
     assert!(!problems(cluster, at).contains("not joined"));
+}
+
+#[test]
+fn refused_prune_of_a_restarting_voter_leaves_its_vote() {
+    let cluster = &mut initialized(&[json!({}), json!({}), json!({})]);
+    let peers = |cluster: &mut Cluster| crate::kv::ask(cluster, 0, "GET status/peers", "").json();
+    let before = peers(cluster);
+    assert_eq!(before.as_array().map(Vec::len), Some(3));
+
+    cluster.give(1, Input::Signal(Signal::Terminate));
+    cluster.pass(seconds(1));
+    cluster.client(0, CLIENT + 1);
+    cluster.request(0, CLIENT + 1, 1, &Request::ForceLeave(ForceLeave { node: "n2".into(), prune: true }));
+    cluster.pass(seconds(8));
+    assert_eq!(peers(cluster), before);
 }

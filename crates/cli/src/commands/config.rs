@@ -20,8 +20,7 @@ use villein_rpc::{Client, ConnectError, RpcError};
 use super::{Failure, Format, Outcome, OwnerCheck, connect, failed, output_format, reach, warn};
 use crate::args::{ConfigArgs, RpcArgs};
 
-/// Configuration directory of the packaged service.
-pub(super) const CONFIG_DIR: &str = "/etc/villein";
+pub(super) use villein_rpc::internal::reload::CONFIG_DIR;
 
 /// Widest cell that others are aligned with, so that one long command does not push all sources off the screen.
 const COLUMN_MAX: usize = 36;

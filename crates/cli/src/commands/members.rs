@@ -23,6 +23,7 @@ use super::{
 use crate::args::MembersArgs;
 use crate::output;
 use crate::terminal::Terminal;
+use villein_agent::internal::text::escape;
 
 /// Warning when the agent has lost the other members.
 const CUT_OFF: &str =
@@ -137,7 +138,7 @@ fn status(typed: &Text) -> (Text, Option<String>) {
 
 /// Table with one row for each member; no newline at the end.
 pub(super) fn table(members: &[Member], detailed: bool) -> Vec<u8> {
-    let rows: Vec<Vec<u8>> = members.iter().map(|member| row(member, detailed)).collect();
+    let rows: Vec<Vec<u8>> = members.iter().map(|member| escape::piped(&row(member, detailed))).collect();
     output::trim(&output::table(&rows)).to_vec()
 }
 

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use villein_agent::internal::text::escape;
 use villein_rpc::response::Coordinate;
 use villein_rpc::{Client, Text};
 
@@ -23,6 +24,7 @@ pub(crate) fn run(args: &RttArgs, out: &mut impl Write) -> Outcome {
     // Cut off to whole nanoseconds, the precision of a duration in Go.
     let milliseconds = (distance * 1e9).trunc() / 1e6;
     let estimate = format!("{milliseconds:.3} ms");
+    let [first, second] = [first, second].map(|name| escape::piped(&name));
     print_line(out, &[b"Estimated ", &first, b" <-> ", &second, b" rtt: ", estimate.as_bytes()])?;
     Ok(())
 }

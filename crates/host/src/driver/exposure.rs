@@ -1,4 +1,4 @@
-//! Finds the files with secrets that every user can read, for `doctor -security`.
+//! Finds the files with secrets that every user can read, and a configuration that every user can change, for `doctor -security`.
 //!
 //! Invariants: a path that cannot be inspected is reported, and no reason quotes the contents of a file.
 
@@ -8,30 +8,81 @@ use crate::preflight::warnings::exposed_secret;
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use villein_agent::internal::config::decoder::decode;
-use villein_agent::internal::io::{ExposedFiles, SecretFiles};
+use villein_agent::internal::io::{ExposedFiles, InspectedFiles, SecretFiles};
 use villein_agent::io::FileOp;
+use villein_rpc::internal::reload::{CONFIG_DIR, PRIVATE_COPIES};
 use villein_rpc::system::os_words;
 
-pub(super) fn find(request: &SecretFiles) -> ExposedFiles {
-    let mut found = ExposedFiles { id: request.id, ..ExposedFiles::default() };
+/// Bits of a file's mode.
+const OTHERS_ENTER: u32 = 0o001;
+const OTHERS_WRITE: u32 = 0o002;
+const STICKY: u32 = 0o1000;
+
+pub(super) fn find(request: &SecretFiles) -> InspectedFiles {
+    let mut found = InspectedFiles::default();
+    found.exposed.id = request.id;
 
     for path in request.config.iter().map(|path| Path::new(OsStr::from_bytes(path))) {
-        match fs::metadata(path).and_then(|_| files::config_files(path).map_err(io::Error::other)) {
-            Ok(listing) => {
-                for file in &listing.files {
-                    record(&mut found, file, is_config_exposed(file));
-                }
-            }
-            Err(error) => record(&mut found, path, Err(error)),
+        inspect_config(path, &mut found);
+        if path == Path::new(PRIVATE_COPIES) {
+            inspect_originals(Path::new(CONFIG_DIR), &mut found);
         }
     }
     for path in request.private.iter().map(|path| Path::new(OsStr::from_bytes(path))) {
-        record(&mut found, path, is_exposed(path));
+        record(&mut found.exposed, path, is_exposed(path));
     }
     found
+}
+
+fn inspect_config(path: &Path, found: &mut InspectedFiles) {
+    let listing = fs::metadata(path).and_then(|_| files::config_files(path).map_err(io::Error::other));
+    let listed = match listing {
+        Ok(listing) => listing.files,
+        Err(error) => return record(&mut found.exposed, path, Err(error)),
+    };
+    for file in &listed {
+        record(&mut found.exposed, file, is_config_exposed(file));
+    }
+
+    for part in listed.iter().map(PathBuf::as_path).chain([path]).filter_map(world_writable_part) {
+        let part = part.into_os_string().into_vec();
+        if !found.writable.contains(&part) {
+            found.writable.push(part);
+        }
+    }
+}
+
+/// Inspects the files that the operator edits, of which the agent reads private copies.
+fn inspect_originals(directory: &Path, found: &mut InspectedFiles) {
+    match fs::metadata(directory) {
+        Ok(metadata) if metadata.mode() & OTHERS_ENTER != 0 => inspect_config(directory, found),
+        // The agent may be unable to list it, but no other user reaches its files.
+        Ok(_) => {}
+        Err(error) => {
+            found.exposed.failed.push((directory.as_os_str().as_bytes().to_vec(), os_words(&error)));
+        }
+    }
+}
+
+/// The path itself or a directory above it, if every user can change the path's contents through that.
+fn world_writable_part(path: &Path) -> Option<PathBuf> {
+    let path = fs::canonicalize(path).ok()?;
+    let parts: Vec<&Path> = path.ancestors().collect();
+    for part in parts.into_iter().rev() {
+        let metadata = fs::metadata(part).ok()?;
+        if !metadata.is_file() && (!metadata.is_dir() || metadata.mode() & OTHERS_ENTER == 0) {
+            return None;
+        }
+        // In a sticky directory, users can add files, but cannot replace those of others.
+        if metadata.mode() & OTHERS_WRITE != 0 && (part == path || metadata.mode() & STICKY == 0) {
+            return Some(part.to_owned());
+        }
+    }
+    None
 }
 
 fn record(found: &mut ExposedFiles, path: &Path, is_exposed: io::Result<bool>) {
@@ -76,4 +127,47 @@ fn is_exposed(path: &Path) -> io::Result<bool> {
 fn is_public_file(path: &Path) -> io::Result<bool> {
     let found = fs::metadata(path)?;
     Ok(found.is_file() && found.len() > 0 && files::is_world_readable(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::files::tests::TempDir;
+    use std::os::unix::fs::PermissionsExt;
+
+    /// The names of the readable and of the writable paths, for a key file in a directory with these modes.
+    fn inspect(directory_mode: u32, file_mode: u32) -> [String; 2] {
+        let outer = TempDir::new();
+        fs::create_dir(outer.at("etc")).expect("it can be made");
+        let file = outer.with("etc/key.json", r#"{"kv_keys": [{"key": "MDEyMzQ1Njc4OWFiY2RlZg=="}]}"#);
+        for (path, mode) in [(&outer.0, 0o755), (&outer.at("etc"), directory_mode), (&file, file_mode)] {
+            fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("it is ours");
+        }
+
+        let mut found = InspectedFiles::default();
+        inspect_originals(&outer.at("etc"), &mut found);
+        assert_eq!(found.exposed.failed, []);
+        [found.exposed.readable, found.writable].map(|paths| {
+            let names =
+                paths.iter().filter_map(|path| Path::new(OsStr::from_bytes(path)).file_name()?.to_str());
+            names.collect::<Vec<_>>().join(" ")
+        })
+    }
+
+    #[test]
+    fn originals_are_exposed_by_their_modes_and_those_of_their_directory() {
+        assert_eq!(inspect(0o755, 0o600), ["", ""]);
+        assert_eq!(inspect(0o755, 0o644), ["key.json", ""]);
+        assert_eq!(inspect(0o755, 0o602), ["", "key.json"]);
+        assert_eq!(inspect(0o777, 0o600), ["", "etc"]);
+        assert_eq!(inspect(0o1777, 0o600), ["", "etc"]);
+        assert_eq!(inspect(0o750, 0o666), ["", ""]);
+    }
+
+    #[test]
+    fn missing_originals_are_not_examined() {
+        let mut found = InspectedFiles::default();
+        inspect_originals(&TempDir::new().at("etc"), &mut found);
+        assert_eq!(found.exposed.failed.len(), 1);
+    }
 }

@@ -29,7 +29,7 @@ pub(super) enum Inspection {
 impl Inspection {
     pub(super) fn perform(self) -> Input<'static> {
         match self {
-            Inspection::Exposure(files) => Input::Exposed(exposure::find(&files).into()),
+            Inspection::Exposure(files) => Input::Inspected(exposure::find(&files).into()),
             Inspection::Mounts(paths) => Input::Mounts(mounts::find(&paths).into()),
             Inspection::Preflight(request, flags) => Input::Preflighted(reload::run(&request, &flags).into()),
             Inspection::Writable(paths) => {

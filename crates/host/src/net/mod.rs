@@ -27,6 +27,8 @@ mod srv_lookup;
 mod testing;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 pub(crate) mod tls;
+#[cfg(feature = "tls")]
+mod tls_errors;
 #[cfg_attr(not(feature = "tls"), path = "tls_server/disabled.rs")]
 pub(crate) mod tls_server;
 pub(crate) mod unix_requests;

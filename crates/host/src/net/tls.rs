@@ -4,16 +4,17 @@
 //! first check that needs them.
 
 use super::TlsOptions;
+use super::tls_errors::{Peer, cause, detail, explain};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms, ring};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
     CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, Error, RootCertStore,
     SignatureScheme, StreamOwned,
 };
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use villein_agent::internal::io::Validity;
@@ -38,31 +39,54 @@ pub(crate) fn connect<S: Read + Write>(
 
     let name = ServerName::try_from(name.to_owned()).map_err(|_| "TLS: the server name is invalid")?;
     let mut client = ClientConnection::new(config, name).map_err(|error| format!("TLS: {error}"))?;
-    client.complete_io(&mut stream).map_err(|error| {
-        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-            Some(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
+    client.complete_io(&mut stream).map_err(|error| match cause(&error) {
+        Some(Error::InvalidMessage(_)) => {
+            format!(
+                "TLS: the server speaks another protocol; try {}://",
+                if is_http2 { "grpc" } else { "http" }
+            )
+        }
+        Some(refusal) => {
+            if let Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) = refusal {
                 *certificate =
                     Some(Validity { not_before: seconds(*not_after), not_after: seconds(*not_after) });
-                "TLS: the server's certificate has expired; renew it".to_owned()
             }
-            Some(Error::InvalidCertificate(_)) => {
-                format!("TLS: {error}; install its authority on this host, or set tls_skip_verify")
-            }
-            Some(Error::InvalidMessage(_)) => {
-                format!(
-                    "TLS: the server speaks another protocol; try {}://",
-                    if is_http2 { "grpc" } else { "http" }
-                )
-            }
-            _ => format!("TLS: {}", os_words(&error)),
+            format!("TLS: {}", explain(refusal, Peer::Server))
         }
+        None => format!("TLS: {}", os_words(&error)),
     })?;
 
     // The rest of a chain may have certificates that no client needs, so only the server's own counts.
     if !skip_verify {
         *certificate = client.peer_certificates().and_then(<[_]>::first).and_then(validity);
     }
-    Ok(StreamOwned::new(client, stream))
+    Ok(Connection(StreamOwned::new(client, stream)))
+}
+
+/// A connection whose errors are sentences. In TLS 1.3, a server refuses its client only after the client's handshake has ended.
+struct Connection<S: Read + Write>(StreamOwned<ClientConnection, S>);
+
+fn explained(error: io::Error) -> io::Error {
+    match cause(&error) {
+        Some(refusal) => io::Error::new(error.kind(), format!("TLS: {}", explain(refusal, Peer::Server))),
+        None => error,
+    }
+}
+
+impl<S: Read + Write> Read for Connection<S> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer).map_err(explained)
+    }
+}
+
+impl<S: Read + Write> Write for Connection<S> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes).map_err(explained)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush().map_err(explained)
+    }
 }
 
 /// The dates of a certificate. The verifier names them when it refuses a time outside them, which spares a second parser.
@@ -98,17 +122,85 @@ fn config(skip_verify: bool) -> ClientConfig {
     let builder = ClientConfig::builder_with_provider(provider().into())
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions");
-    let builder = if skip_verify {
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate))
+    let verifier: Arc<dyn ServerCertVerifier> = if skip_verify {
+        Arc::new(AnyCertificate)
     } else {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        builder.with_root_certificates(roots)
+        Arc::new(Trusted::new(rustls_native_certs::load_native_certs().certs))
     };
-    let mut config = builder.with_no_client_auth();
+    let mut config = builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
     // A resumed session would hide a certificate that has expired.
     config.resumption = Resumption::disabled();
     config
+}
+
+/// Accepts the servers whose certificates are among the trusted ones, or were issued by those.
+#[derive(Debug)]
+pub(super) struct Trusted {
+    certificates: Vec<CertificateDer<'static>>,
+    roots: RootCertStore,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Trusted {
+    pub(super) fn new(certificates: Vec<CertificateDer<'static>>) -> Trusted {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(
+            certificates.iter().map(|certificate| CertificateDer::from(&**certificate)),
+        );
+        Trusted { certificates, roots, algorithms: provider().signature_verification_algorithms }
+    }
+
+    /// Whether a certificate is itself trusted, and valid now. `openssl req -x509` marks its certificates as authorities, which the
+    /// usual rules do not allow for a server.
+    fn has(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> bool {
+        self.certificates.iter().any(|trusted| trusted == certificate)
+            && validity(certificate)
+                .is_some_and(|dates| (dates.not_before..=dates.not_after).contains(&seconds(now)))
+    }
+}
+
+impl ServerCertVerifier for Trusted {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        match verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, self.algorithms.all)
+        {
+            Err(Error::InvalidCertificate(refusal))
+                if detail(&refusal) == Some(&webpki::Error::CaUsedAsEndEntity)
+                    && self.has(certificate, now) => {}
+            result => result?,
+        }
+        verify_server_name(&parsed, name)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
 }
 
 /// Accepts every server. A signature by an unknown key proves nothing, and verifying it would refuse the version 1

@@ -116,6 +116,7 @@ pub fn exposed_secret(path: &Path, file: &RawConfig) -> Option<Diagnostic> {
     let is_secret = |slot: &Slot<'_>| match slot {
         Slot::Secret(Some(secret)) => !secret.is_empty(),
         Slot::KvTokens(entries) => entries.iter().any(|entry| entry.token.is_some()),
+        Slot::KvKeys(entries) => entries.iter().any(|entry| entry.key.is_some()),
         _ => false,
     };
     let mut file = file.clone();

@@ -19,6 +19,20 @@ pub mod code {
     pub const UNKNOWN: &str = "unknown";
     /// The request is invalid, or exceeds a limit.
     pub const INVALID: &str = "invalid";
+    /// The agent cannot encrypt, decrypt or verify a value below an encrypted prefix.
+    pub const ENCRYPTED: &str = "encrypted";
+}
+
+/// The values of [`KvRequest::mode`], which says how values below encrypted prefixes are treated.
+pub mod mode {
+    /// Read them as they are stored.
+    pub const EXPORT: &str = "export";
+    /// Also write ciphertext that the agent has no key for.
+    pub const IMPORT: &str = "import";
+    /// Write as it is whatever the agent cannot encrypt.
+    pub const FORCE: &str = "force";
+    /// Refuse to write anything that the agent does not encrypt.
+    pub const ENCRYPT: &str = "encrypt";
 }
 
 records! {
@@ -26,7 +40,7 @@ records! {
 
     /// Body of `kv`.
     pub struct KvRequest {
-        /// `get`, `get-tree`, `list` or `txn`.
+        /// `get`, `get-tree`, `list`, `txn`, or `check`, which only finds out whether the agent would send that transaction.
         pub action: Text = "Action",
         /// The key or the prefix of a read.
         pub key: Text = "Key",
@@ -40,6 +54,8 @@ records! {
         pub wait: u64 = "Wait",
         /// An entry of `kv_tokens`, whose rights replace the client's own.
         pub token: Text = "Token",
+        /// Empty, or one of [`mode`].
+        pub mode: Text = "Mode" unless "",
     }
 
     /// One operation of a transaction.

@@ -6,6 +6,9 @@ use crate::text::Text;
 /// The directory from which an agent under `hardening.conf` reads its private copies of the configuration.
 pub const PRIVATE_COPIES: &str = "/run/villein-settings";
 
+/// The configuration directory of the packaged service, which has their originals.
+pub const CONFIG_DIR: &str = "/etc/villein";
+
 /// The directory inside [`PRIVATE_COPIES`] in which root proposes new copies.
 pub const STAGED: &str = ".proposed";
 

@@ -11,6 +11,7 @@ mod config;
 pub(crate) mod corpus;
 mod datagrams;
 mod docker;
+mod encrypted_values;
 mod events;
 mod files;
 mod filters;
@@ -38,6 +39,7 @@ pub use catalog::catalog;
 pub use compose::compose;
 pub use datagrams::datagrams;
 pub use docker::docker;
+pub use encrypted_values::encrypted_values;
 pub use events::events;
 pub use files::files;
 pub use filters::filters;
@@ -74,10 +76,11 @@ pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets but the canary.
 pub fn targets() -> impl Iterator<Item = Target> {
-    let added: [Target; 6] = [
+    let added: [Target; 7] = [
         ("catalog", catalog),
         ("compose", compose),
         ("docker", docker),
+        ("encrypted_values", encrypted_values),
         ("filters", filters),
         ("hcl", hcl),
         ("signatures", signatures),

@@ -1,7 +1,7 @@
 //! First inputs for the fuzzer: the golden bytes of real agents, every key of the configuration, and some random bytes,
 //! in the format that each target expects.
 
-use super::{SEPARATOR, catalog, compose, docker, filters, hcl, http, leases, signatures};
+use super::{SEPARATOR, catalog, compose, docker, encrypted_values, filters, hcl, http, leases, signatures};
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -61,6 +61,7 @@ pub fn seeds(crates: &Path) -> io::Result<Vec<Seed>> {
     seeds.extend(catalog::seeds().into_iter().map(|bytes| ("catalog", bytes)));
     seeds.extend(compose::SEEDS.map(|text| ("compose", text.as_bytes().to_vec())));
     seeds.extend(docker::seeds().into_iter().map(|bytes| ("docker", bytes)));
+    seeds.push(("encrypted_values", encrypted_values::SEED.to_vec()));
     seeds.extend(filters::SEEDS.map(|text| ("filters", text.as_bytes().to_vec())));
     seeds.extend(hcl::SEEDS.map(|text| ("hcl", text.as_bytes().to_vec())));
     seeds.extend(http::seeds().into_iter().map(|bytes| ("http", bytes)));

@@ -24,6 +24,7 @@ pub(super) use self::store::responses::KeyList;
 
 use self::cache::Cache;
 use self::events::{Events, UserEvent};
+use self::leader::Servers;
 use self::routes::{Next, Query};
 use self::watches::Watches;
 use super::http::permit::Permit;
@@ -223,8 +224,11 @@ impl Consul {
         let response = match outcome {
             Outcome::Kv(answer) => {
                 let Some(call) = self.asking.remove(&conn) else { return };
-                let outcome = cx.buffers.admit(answer);
-                self.answer(conn, call.response(&outcome), call.has_body, from, cx);
+                // A stale read also succeeds without a quorum.
+                let lacks_leader = answer.is_read
+                    && Servers::of_store(from.view, cx).is_some_and(|servers| servers.leader.is_none());
+                let outcome = cx.buffers.admit(answer, |key| call.shows_value(key));
+                self.answer(conn, call.response(&outcome, !lacks_leader), call.has_body, from, cx);
                 return self.run(conn, from, cx);
             }
             Outcome::Node(_, reply) => {
@@ -397,8 +401,13 @@ fn record((client, route): &(Client, String), response: &Response, cx: &mut Cx<'
 }
 
 fn with_index(response: Response, index: u64) -> Response {
-    let headers =
-        format!("X-Consul-Index: {index}\r\nX-Consul-KnownLeader: true\r\nX-Consul-LastContact: 0\r\n");
+    with_index_and_leader(response, index, true)
+}
+
+fn with_index_and_leader(response: Response, index: u64, has_leader: bool) -> Response {
+    let headers = format!(
+        "X-Consul-Index: {index}\r\nX-Consul-KnownLeader: {has_leader}\r\nX-Consul-LastContact: 0\r\n"
+    );
     Response { headers: headers.into(), ..response }
 }
 

@@ -140,7 +140,7 @@ pub(crate) fn check_consul(
         }
         check_origin(request, settings)?;
     }
-    if need == Need::Read && may_register_freely(peer, settings) {
+    if need == Need::Read && may_register_freely(request, peer, settings) {
         return Ok(());
     }
     authorize(request, peer, need, settings).map_err(|(status, why)| {
@@ -171,8 +171,11 @@ pub(crate) fn may_maintain(request: &Request, peer: SocketAddr, settings: &Setti
         && check_origin(request, settings).is_ok()
 }
 
-fn may_register_freely(peer: SocketAddr, settings: &Settings) -> bool {
-    settings.dynamic.http_register_loopback && peer.ip().to_canonical().is_loopback()
+/// A web page is no local user, even if it has a weaker token.
+fn may_register_freely(request: &Request, peer: SocketAddr, settings: &Settings) -> bool {
+    settings.dynamic.http_register_loopback
+        && peer.ip().to_canonical().is_loopback()
+        && (request.origin.is_none() || check_origin(request, settings).is_ok())
 }
 
 fn with_loopback_hint(why: &str, peer: SocketAddr, would_help: bool) -> String {
@@ -214,7 +217,8 @@ fn authorize(
         Need::Read if is_free || may_change || knows(&settings.dynamic.http_read_token) => Ok(()),
         Need::Change | Need::Register | Need::Keys if may_change => Ok(()),
         Need::Register
-            if knows(&settings.dynamic.http_register_token) || may_register_freely(peer, settings) =>
+            if knows(&settings.dynamic.http_register_token)
+                || may_register_freely(request, peer, settings) =>
         {
             Ok(())
         }

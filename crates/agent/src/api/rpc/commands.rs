@@ -45,7 +45,14 @@ impl Session {
         if self.is_revoked {
             return self.evaluate_revoked(seq, request, cx);
         }
-        if !self.is_admitted(cx.settings) && !matches!(request, Request::Handshake(_) | Request::Auth(_)) {
+        let needs_admission = match &request {
+            Request::Handshake(_) | Request::Auth(_) => false,
+            // An entry of `kv_tokens` admits the request that has it, and nothing else.
+            Request::Kv(body) => body.token.is_empty(),
+            Request::Stop(_) => !self.has_shown_kv_token,
+            _ => true,
+        };
+        if needs_admission && !self.is_admitted(cx.settings) {
             let text = "Client sending commands before auth";
             cx.log_sparingly("commands before auth", (Level::Warn, "agent.ipc"), text);
             return self.refuse(seq, refusal::AUTHENTICATION_REQUIRED, cx);
@@ -156,14 +163,19 @@ impl Session {
 
     fn auth(&mut self, seq: u64, token: &[u8], cx: &mut Cx<'_>) -> Outcome {
         if !equal_in_constant_time(token, cx.settings.dynamic.rpc_auth.reveal()) {
-            cx.count_wrong_token(self.peer);
+            let outcome = self.count_wrong_token(cx);
             self.refuse(seq, refusal::INVALID_TOKEN, cx);
-            self.wrong_tokens += 1;
-            return if self.wrong_tokens < WRONG_TOKENS { Outcome::Answered } else { Outcome::Finished };
+            return outcome;
         }
         // Serf accepts an empty token where none is set, but that proves nothing about the client.
         self.authenticated = !token.is_empty();
         self.accept(seq, None, cx)
+    }
+
+    pub(super) fn count_wrong_token(&mut self, cx: &mut Cx<'_>) -> Outcome {
+        cx.count_wrong_token(self.peer);
+        self.wrong_tokens += 1;
+        if self.wrong_tokens < WRONG_TOKENS { Outcome::Answered } else { Outcome::Finished }
     }
 
     fn event(&mut self, seq: u64, body: UserEvent, cx: &mut Cx<'_>) -> Outcome {
@@ -240,7 +252,11 @@ impl Session {
     fn force_leave(&mut self, seq: u64, body: &request::ForceLeave, cx: &mut Cx<'_>) -> Outcome {
         let prune = if body.prune { " (prune)" } else { "" };
         cx.log(Level::Info, "agent", &format!("Force leaving node{prune}: {}", escape::line(&body.node)));
-        cx.emit(Effect::ForcedOut(body.node.clone()));
+        // The node refuses to prune a member that is alive, and a refused command must not cost that member its vote.
+        let is_alive = cx.node.member(&body.node).is_some_and(|member| member.status == Status::Alive);
+        if !(body.prune && is_alive) || cx.node.awaits(&body.node) {
+            cx.emit(Effect::ForcedOut(body.node.clone()));
+        }
         let command = Command::ForceLeave { name: body.node.clone(), prune: body.prune };
         self.hand_over(seq, RequestKind::Plain, command, cx)
     }

@@ -4,16 +4,19 @@ use super::session::{Outcome, Session};
 use crate::api::access::{Grant, token_name};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::cx::request::{KvAnswer, KvAsk, KvClient, RequestId};
+use crate::cx::request::{KvAnswer, KvAsk, KvClient, KvFailure, RequestId};
 use crate::io::Conn;
 use crate::limits::CONSUL_WAIT_MAX;
 use crate::model::account::Account;
+use crate::model::encryption::{EncryptedPrefixes, Mode};
 use crate::model::kv::{describe, session_text, verb};
-use villein_core::internal::store::kv::{self, Block, Entry, Error, Limit, Op, Query, Read, Request, Scope};
+use villein_core::internal::store::kv::{
+    self, Block, Change, Entry, Error, Limit, Op, Query, Read, Request, Scope,
+};
 use villein_core::text::{Secret, Text};
 use villein_core::time::Duration;
 use villein_rpc::ResponseHeader;
-use villein_rpc::internal::kv::{KvEntry, KvOp, KvReply, KvRequest, code};
+use villein_rpc::internal::kv::{KvEntry, KvOp, KvReply, KvRequest, code, mode};
 use villein_rpc::internal::{AnyReply, PERMISSION_DENIED};
 use villein_rpc::response::refusal;
 
@@ -33,37 +36,58 @@ impl Session {
         } else {
             (Grant::of(&body.token, cx.settings), Account::of_token(&body.token))
         };
-        let token = Secret::from(body.token.to_vec());
-        match request(body) {
-            _ if grant.is_empty() => {
-                cx.count_wrong_token(self.peer);
-                self.refuse(
-                    seq,
-                    &format!("{PERMISSION_DENIED}the token is not in this agent's kv_tokens"),
-                    cx,
-                )
-            }
-            None => self.refuse(seq, "unknown action or verb", cx),
-            Some(request) if !grant.allows(&request) => {
-                self.refuse(seq, &format!("{PERMISSION_DENIED}{}", Grant::UNCOVERED), cx)
-            }
-            Some(request) => {
-                self.has_commands = true;
-                let is_read = matches!(request, Request::Read(..));
-                self.kv_calls.insert(seq, KvCall { token, used: grant.used_by(&request), is_read });
+        if grant.is_empty() {
+            return self.refuse_token(seq, account, cx);
+        }
+        self.has_shown_kv_token |= account.is_token();
 
-                let client = KvClient::Api(RequestId { conn: Conn::Rpc(self.conn), seq });
-                let ask = KvAsk::new(request, account, || {
-                    if account.is_token() {
-                        format!("{} of {}", token_name(account, cx.settings), self.describe_client())
-                    } else {
-                        self.describe_client()
-                    }
-                });
-                cx.emit(Effect::AskStore(client, Some(ask)));
+        let (token, is_check) = (Secret::from(body.token.to_vec()), body.action == "check");
+        let Some((mode, request)) = mode(&body.mode).zip(request(body)) else {
+            return self.refuse(seq, "unknown action or verb", cx);
+        };
+        if !grant.allows(&request) {
+            return self.refuse(seq, &format!("{PERMISSION_DENIED}{}", Grant::UNCOVERED), cx);
+        }
+        let prefixes = &*cx.settings.dynamic.encrypted_prefixes;
+        if is_check {
+            return self.answer_kv(seq, check(request, prefixes, mode), cx);
+        }
+
+        let call =
+            KvCall { token, used: grant.used_by(&request), is_read: matches!(request, Request::Read(..)) };
+        let author = || {
+            if account.is_token() {
+                format!("{} of {}", token_name(account, cx.settings), self.describe_client())
+            } else {
+                self.describe_client()
+            }
+        };
+        match KvAsk::of_client(request, (prefixes, mode), account, author) {
+            Ok(ask) => {
+                self.has_commands = true;
+                self.kv_calls.insert(seq, call);
+                cx.emit(Effect::AskStore(
+                    KvClient::Api(RequestId { conn: Conn::Rpc(self.conn), seq }),
+                    Some(ask),
+                ));
                 Outcome::Answered
             }
+            Err(refusal) => self.answer_kv(seq, failure(code::ENCRYPTED, refusal.write_error()), cx),
         }
+    }
+
+    fn refuse_token(&mut self, seq: u64, account: Account, cx: &mut Cx<'_>) -> Outcome {
+        self.refuse(seq, &format!("{PERMISSION_DENIED}the token is not in this agent's kv_tokens"), cx);
+        // A program repeats a watch whose token was withdrawn. That is no guess, and must not cost the program its leases.
+        if self.last_wrong_kv_token.replace(account) == Some(account) && self.watch.is_some() {
+            return Outcome::Answered;
+        }
+        self.count_wrong_token(cx)
+    }
+
+    fn answer_kv(&mut self, seq: u64, reply: KvReply, cx: &mut Cx<'_>) -> Outcome {
+        self.respond(&ResponseHeader::ok(seq), Some(&AnyReply::Kv(reply)), cx);
+        Outcome::Answered
     }
 
     pub(super) fn put_kv(&mut self, seq: u64, answer: KvAnswer, cx: &mut Cx<'_>) {
@@ -71,8 +95,15 @@ impl Session {
             return;
         }
         let (account, before) = (answer.account, self.in_flight);
-        let reply = reply(&cx.buffers.admit(answer));
-        self.respond(&ResponseHeader::ok(seq), Some(&AnyReply::Kv(reply)), cx);
+        let reply = match cx.buffers.admit(answer, |_| true) {
+            Ok(found) => reply(&Ok(found)),
+            Err(KvFailure::Store(error)) => reply(&Err(error)),
+            Err(KvFailure::Unreadable { fault, has_written }) => failure(
+                if has_written { code::UNKNOWN } else { code::ENCRYPTED },
+                fault.read_error(has_written),
+            ),
+        };
+        self.answer_kv(seq, reply, cx);
         self.charge(account, before, cx);
     }
 
@@ -100,7 +131,7 @@ impl Session {
             self.refuse(seq, why, cx);
         } else {
             // A refusal would claim that nothing has changed, but the write may have reached the leader.
-            self.respond(&ResponseHeader::ok(seq), Some(&AnyReply::Kv(reply(&Err(Error::Unknown)))), cx);
+            self.answer_kv(seq, reply(&Err(Error::Unknown)), cx);
         }
     }
 }
@@ -113,13 +144,42 @@ fn request(KvRequest { action, key, ops, is_stale, index, wait, .. }: KvRequest)
         b"get" => Query::Get(Scope::Key(key)),
         b"get-tree" => Query::Get(Scope::Tree(key)),
         b"list" => Query::Names { prefix: key, separator: Text::default() },
-        b"txn" => {
+        b"txn" | b"check" => {
             return Some(Request::transaction(ops.into_iter().map(op).collect::<Option<_>>()?, is_stale));
         }
         _ => return None,
     };
     let block = Block { index, wait: Duration::from_nanos(wait).min(CONSUL_WAIT_MAX) };
     Some(Request::Read(Read { query, is_stale }, (index > 0 && wait > 0).then_some(block)))
+}
+
+fn mode(name: &[u8]) -> Option<Mode> {
+    Some(match str::from_utf8(name).ok()? {
+        "" => Mode::Usual,
+        mode::EXPORT => Mode::Export,
+        mode::IMPORT => Mode::Import,
+        mode::FORCE => Mode::Force,
+        mode::ENCRYPT => Mode::Convert,
+        _ => return None,
+    })
+}
+
+/// The reply to `check`: the keys whose values the agent would encrypt, each with the ID of the encryption key as its value.
+fn check(request: Request, prefixes: &EncryptedPrefixes, mode: Mode) -> KvReply {
+    let Request::Write(Change::Transaction(mut ops)) = request else { return KvReply::default() };
+    match prefixes.encrypt(&mut ops, mode) {
+        Ok(keys) => {
+            let id = |key: &Text| Some(prefixes.of(key)?.encrypts_with.as_ref()?.id.clone().into_bytes());
+            let entry = |key| KvEntry { value: id(&key).unwrap_or_default(), key, ..KvEntry::default() };
+            let entries = keys.into_iter().map(entry).collect();
+            KvReply { entries, ..KvReply::default() }
+        }
+        Err(refusal) => failure(code::ENCRYPTED, refusal.write_error()),
+    }
+}
+
+fn failure(code: &str, why: String) -> KvReply {
+    KvReply { code: code.into(), why: why.into(), ..KvReply::default() }
 }
 
 fn reply(outcome: &kv::Outcome) -> KvReply {
@@ -150,7 +210,7 @@ fn reply(outcome: &kv::Outcome) -> KvReply {
                 Error::Unknown | Error::ResultDropped => code::UNKNOWN,
                 Error::InvalidKey | Error::NotUpgraded | Error::Exceeds(_) => code::INVALID,
             };
-            KvReply { code: code.into(), why: describe(*error).into(), ..KvReply::default() }
+            failure(code, describe(*error))
         }
     }
 }

@@ -176,7 +176,7 @@ impl Rpc {
                     "Closed a connection: too many large requests are unfinished",
                     cx,
                 );
-            } else if session.is_greeting(cx.settings) && session.buffered() > RPC_GREETING_BYTES {
+            } else if session.is_limited_to_greeting(cx.settings) && session.buffered() > RPC_GREETING_BYTES {
                 self.close_with_reason(
                     conn,
                     "Closed a connection: oversized request before the handshake or authentication",

@@ -65,6 +65,9 @@ pub(super) struct Session {
     /// The requests that wait for the store.
     pub(super) kv_calls: SortedMap<u64, KvCall>,
     pub(super) wrong_tokens: u8,
+    pub(super) last_wrong_kv_token: Option<Account>,
+    /// Whether a request has had an entry of `kv_tokens`.
+    pub(super) has_shown_kv_token: bool,
     /// Whether a request waits for the node.
     pub(super) waiting: bool,
     /// Number of that request.
@@ -104,6 +107,8 @@ impl Session {
             holdings: Holdings::default(),
             kv_calls: SortedMap::new(),
             wrong_tokens: 0,
+            last_wrong_kv_token: None,
+            has_shown_kv_token: false,
             waiting: false,
             awaited: 0,
             active_at: now,
@@ -123,7 +128,12 @@ impl Session {
 
     /// Whether the handshake, or the authentication if a token is required, is still missing.
     pub(super) fn is_greeting(&self, settings: &Settings) -> bool {
-        !(self.is_revoked || self.greeted && self.is_admitted(settings))
+        !(self.is_revoked || self.has_shown_kv_token || self.greeted && self.is_admitted(settings))
+    }
+
+    /// Whether its next request must be small. A large one may be a write that ends with an entry of `kv_tokens`.
+    pub(super) fn is_limited_to_greeting(&self, settings: &Settings) -> bool {
+        self.is_greeting(settings) && !(self.greeted && settings.dynamic.has_kv_token())
     }
 
     /// Whether the client has no subscription, command or lease, and does not wait for an answer.

@@ -183,6 +183,8 @@ impl Value {
             Slot::KvTokens(tokens) => Value::records(tokens)?,
             Slot::Tls(list) => Value::records(list)?,
             Slot::SiteChecks(list) => Value::records(list)?,
+            Slot::EncryptedPrefixes(list) => Value::records(list)?,
+            Slot::KvKeys(list) => Value::records(list)?,
             Slot::Services(services) => Value::records(services)?,
             Slot::ServiceChecks(checks) => Value::records(checks)?,
         })
@@ -220,6 +222,8 @@ impl Value {
             (Slot::KvTokens(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Tls(place), Value::Records(records)) => return put_records(place, records),
             (Slot::SiteChecks(place), Value::Records(records)) => return put_records(place, records),
+            (Slot::EncryptedPrefixes(place), Value::Records(records)) => return put_records(place, records),
+            (Slot::KvKeys(place), Value::Records(records)) => return put_records(place, records),
             (Slot::Services(place), Value::Records(records)) => return put_records(place, records),
             (Slot::ServiceChecks(place), Value::Records(records)) => return put_records(place, records),
             _ => return false,

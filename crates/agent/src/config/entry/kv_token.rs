@@ -33,20 +33,23 @@ pub(crate) fn parse(spec: &RawKvToken) -> Result<KvToken, Diagnostic> {
         }
         (None, false) => return Err(Diagnostic::missing("token", "must be set: 'villein keygen' makes one")),
     };
-    let prefix = match spec.prefix.as_deref().unwrap_or_default() {
-        [] => {
-            return Err(Diagnostic::missing(
-                "prefix",
-                "must be set: write one such as \"app/\", or \"*\" for all keys",
-            ));
-        }
-        [b'/', ..] => return Err(Diagnostic::fatal("prefix", "begins with '/', but keys do not: remove it")),
-        [prefix @ .., b'*'] | prefix => prefix.into(),
-    };
+    let prefix = prefix(spec.prefix.as_ref())?;
     let writes = match spec.access.as_deref().unwrap_or_default() {
         b"" | b"read" => false,
         b"write" => true,
         _ => return Err(Diagnostic::fatal("access", "must be read or write")),
     };
     Ok(KvToken { token, prefix, writes, name: spec.name.clone().filter(|name| !name.is_empty()) })
+}
+
+/// The key `prefix` of an entry, without a final `*`.
+pub(super) fn prefix(given: Option<&Text>) -> Result<Text, Diagnostic> {
+    match given.map(Text::as_bytes).unwrap_or_default() {
+        [] => Err(Diagnostic::missing(
+            "prefix",
+            "must be set: write one such as \"app/\", or \"*\" for all keys",
+        )),
+        [b'/', ..] => Err(Diagnostic::fatal("prefix", "begins with '/', but keys do not: remove it")),
+        [prefix @ .., b'*'] | prefix => Ok(prefix.into()),
+    }
 }

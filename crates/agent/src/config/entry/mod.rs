@@ -4,6 +4,7 @@ pub(crate) mod check;
 pub(crate) mod consul;
 pub(crate) mod docker;
 pub(crate) mod duty;
+pub(crate) mod encrypted_prefix;
 pub(crate) mod exec;
 pub(crate) mod file;
 pub(crate) mod handler;

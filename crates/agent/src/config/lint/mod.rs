@@ -297,6 +297,8 @@ pub(super) fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMu
             Slot::KvTokens(tokens) => walk_list(tokens, &key, visit),
             Slot::Tls(list) => walk_list(list, &key, visit),
             Slot::SiteChecks(list) => walk_list(list, &key, visit),
+            Slot::EncryptedPrefixes(list) => walk_list(list, &key, visit),
+            Slot::KvKeys(list) => walk_list(list, &key, visit),
             Slot::Services(services) => walk_list(services, &key, visit),
             Slot::ServiceChecks(checks) => walk_list(checks, &key, visit),
             slot => visit(&key, slot),

@@ -26,6 +26,10 @@ pub(crate) fn of(key: &str, slot: &Slot<'_>, value: &Json) -> Option<String> {
         Slot::Checks(_) => records::<RawCheck>(value, "command")?,
         // A hint would repeat the token.
         Slot::KvTokens(_) => return None,
+        Slot::EncryptedPrefixes(_) => r#"[{"prefix": "secret/"}]"#.to_owned(),
+        Slot::KvKeys(_) => {
+            r#"[{"prefix": "secret/", "id": "NAME", "key": "KEY", "encrypts": true}]"#.to_owned()
+        }
         Slot::Tls(_) => r#"[{"address": "HOST:PORT", "cert_file": "PATH", "key_file": "PATH"}]"#.to_owned(),
         Slot::SiteChecks(_) => r#"[{"name": "www", "check": "http://ADDRESS/"}]"#.to_owned(),
         Slot::Duties(_) => records::<RawDuty>(value, "run")?,

@@ -60,6 +60,8 @@ pub(super) fn leaves(config: &mut RawConfig) -> Vec<(String, Value)> {
             | Slot::ServiceChecks(_)
             | Slot::Tls(_)
             | Slot::SiteChecks(_)
+            | Slot::EncryptedPrefixes(_)
+            | Slot::KvKeys(_)
             | Slot::KvTokens(_) => {
                 unreachable!("the walk visits the keys of entries, and not their lists")
             }

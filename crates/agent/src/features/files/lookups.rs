@@ -5,10 +5,11 @@
 
 use super::report::HoldReason;
 use super::schedule::Urgency;
+use super::verified;
 use crate::render::extras::{Lookup, Values};
 use crate::render::template::Template;
 use std::sync::Arc;
-use villein_core::internal::store::kv::{Outcome, Scope};
+use villein_core::internal::store::kv::Scope;
 use villein_core::text::Text;
 use villein_sorted::internal::SortedMap;
 use xxhash_rust::xxh64::xxh64;
@@ -27,7 +28,7 @@ pub(super) struct Lookups {
     pub(super) template: u64,
     pub(super) was_complete: bool,
     /// What it reads; `None` until there is an answer.
-    pub(super) scopes: SortedMap<Scope, Option<Outcome>>,
+    pub(super) scopes: SortedMap<Scope, Option<verified::Values>>,
     /// Whether the cache has not seen the last render yet.
     pub(super) has_news: bool,
 }
@@ -51,7 +52,7 @@ impl Lookups {
     pub(super) fn only_value(&self) -> Result<Option<&Text>, Lack> {
         match self.scopes.values().flatten().next().ok_or(Lack::Brief)? {
             Ok(found) => Ok(found.entries().next().map(|(_, entry)| &entry.value)),
-            Err(error) => Err(Lack::Lasting(HoldReason::NoValues(*error))),
+            Err(reason) => Err(Lack::Lasting(*reason)),
         }
     }
 
@@ -86,12 +87,15 @@ impl Lookups {
         let used = table.used().into_iter().map(scope);
         let used: SortedMap<_, _> =
             used.map(|scope| (scope.clone(), self.scopes.remove(&scope).flatten())).collect();
-        let verdict = match used.values().flatten().find_map(|outcome| outcome.as_ref().err()) {
+        let reasons = || used.values().flatten().filter_map(|outcome| outcome.as_ref().err().copied());
+        let verdict = match reasons().next() {
             _ if used.values().any(Option::is_none) => Err(Lack::Brief),
-            Some(error) if !(self.was_complete && has_succeeded) => {
-                Err(Lack::Lasting(HoldReason::NoValues(*error)))
+            // A default must not stand in for a secret that exists.
+            _ if reasons().any(|reason| reason == HoldReason::Unverified) => {
+                Err(Lack::Lasting(HoldReason::Unverified))
             }
-            error => Ok(error.is_none()),
+            Some(reason) if !(self.was_complete && has_succeeded) => Err(Lack::Lasting(reason)),
+            reason => Ok(reason.is_none()),
         };
         // A render that has ended early says nothing of the other lookups.
         self.scopes.retain(|_, _| !has_succeeded || verdict.is_err());
@@ -102,12 +106,12 @@ impl Lookups {
     }
 
     /// Takes the present outcomes, and returns whether the file needs a round.
-    pub(super) fn update<'a>(&mut self, outcome: impl Fn(&Scope) -> Option<&'a Outcome>) -> Option<Urgency> {
+    pub(super) fn update(&mut self, outcome: impl Fn(&Scope) -> Option<verified::Values>) -> Option<Urgency> {
         let (was_waiting, mut has_changed) = (self.is_waiting(), false);
         for (scope, own) in &mut self.scopes {
             let new = outcome(scope);
-            has_changed |= own.as_ref() != new;
-            *own = new.cloned();
+            has_changed |= *own != new;
+            *own = new;
         }
         self.has_news = false;
         (has_changed && !self.is_waiting()).then_some(if was_waiting {

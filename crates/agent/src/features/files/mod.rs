@@ -25,6 +25,7 @@ pub(crate) mod round;
 mod schedule;
 mod shortage;
 pub(crate) mod values;
+mod verified;
 pub(crate) mod wanted_services;
 
 pub(crate) use self::basis::Proposal;
@@ -204,6 +205,7 @@ impl Files {
         FileStamps::retain(&files.iter().map(|file| FileKey::of(&file.rule.plan.path)).collect(), cx);
         self.groups.restart(files, cx.clock.now);
         self.mounts.on_reload(&self.groups);
+        self.values.on_reload(cx);
         if self.has_files() {
             self.manifest.begin(cx);
         }

@@ -9,6 +9,7 @@ use super::file::draft::{Draft, NoDraft};
 use super::group::{command_result, start_operation};
 use super::report::HoldReason;
 use super::round::{check_command, preview_path};
+use super::verified::{Values, Verified};
 use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
 use crate::cx::child::Command;
@@ -17,10 +18,10 @@ use crate::cx::ids::{ChildOwner, FileOwner};
 use crate::cx::request::{KvAsk, KvClient};
 use crate::io::{ChildId, ChildStatus, Contents, FileId, FileOp};
 use crate::limits::{FILE_COMMAND, PREVIEW_VALUE_ROUNDS, PREVIEW_WAIT};
-use crate::model::account::Account;
+use crate::model::encryption::EncryptedPrefixes;
 use std::sync::Arc;
 use villein_core::internal::catalog::List;
-use villein_core::internal::store::kv::{Error, Outcome, Query, Read, Request, Scope};
+use villein_core::internal::store::kv::{Error, Outcome, Scope};
 use villein_core::member::Member;
 use villein_core::time::Instant;
 use villein_sorted::internal::SortedMap;
@@ -33,7 +34,9 @@ pub(crate) struct FilePreview {
     /// A copy of the file that runs at this path.
     running: Option<GeneratedFile>,
     /// The results of reads from the store, beginning with the agent's cache.
-    values: SortedMap<Scope, Outcome>,
+    values: SortedMap<Scope, Values>,
+    /// Those of the new configuration.
+    prefixes: Arc<EncryptedPrefixes>,
     /// Number of renders that have lacked values.
     incomplete_renders: u32,
     stage: Stage,
@@ -63,6 +66,8 @@ pub(crate) struct FileEffect {
     pub(crate) is_redefined: bool,
     /// Whether the running file cannot be updated already.
     pub(crate) was_failing: bool,
+    /// Whether it is held already because of an encrypted value.
+    pub(crate) was_unverified: bool,
     /// Whether its old or new contents may have values of the store.
     pub(crate) is_secret: bool,
     /// The contents on the disk; `None` if there is no file.
@@ -98,7 +103,13 @@ impl Report<'_> {
     }
 
     /// Begins the preview of an entry of the new configuration.
-    pub(crate) fn preview(self, rule: &FileRule, proposal: &Arc<Proposal>, cx: &mut Cx<'_>) -> FilePreview {
+    pub(crate) fn preview(
+        self,
+        rule: &FileRule,
+        prefixes: &Arc<EncryptedPrefixes>,
+        proposal: &Arc<Proposal>,
+        cx: &mut Cx<'_>,
+    ) -> FilePreview {
         let running = self.0.groups.files().find(|file| file.rule.plan.path == rule.plan.path);
         let basis = Basis::Proposed(proposal.clone());
 
@@ -110,6 +121,7 @@ impl Report<'_> {
         let effect = FileEffect {
             path: proposed.shown(),
             was_failing: running.is_some_and(|file| file.report.failure.is_some()),
+            was_unverified: running.is_some_and(|file| file.report.is_held_as_unverified()),
             is_secret: running.is_some_and(|file| file.lookups.is_some()),
             ..FileEffect::default()
         };
@@ -124,7 +136,8 @@ impl Report<'_> {
             )),
             proposed,
             running: running.map(|file| file.scratch_copy(Basis::Present)),
-            values: self.0.values.cached(),
+            values: self.0.values.cached(prefixes),
+            prefixes: prefixes.clone(),
             incomplete_renders: 0,
             until: cx.clock.now + PREVIEW_WAIT,
             effect,
@@ -173,7 +186,8 @@ impl FilePreview {
     pub(crate) fn on_value(&mut self, scope: &Scope, outcome: Outcome, cx: &mut Cx<'_>) {
         let Stage::Values(asked) = &mut self.stage else { return };
         asked.retain(|other| other != scope);
-        self.values.insert(scope.clone(), outcome);
+        let verify = |found| Verified::new(scope, &found, None, &self.prefixes).values;
+        self.values.insert(scope.clone(), outcome.map_err(HoldReason::NoValues).and_then(verify));
         if asked.is_empty() {
             let next = self.render(cx);
             self.enter(next, cx);
@@ -211,7 +225,7 @@ impl FilePreview {
             Stage::Values(asked) => {
                 for scope in std::mem::take(asked) {
                     cx.emit(Effect::AskStore(KvClient::Preview(scope.clone()), None));
-                    self.values.insert(scope, Err(Error::Unreachable));
+                    self.values.insert(scope, Err(HoldReason::NoValues(Error::Unreachable)));
                 }
                 self.render(cx)
             }
@@ -284,8 +298,7 @@ impl FilePreview {
 
         let asked = unknown_scopes(&self.proposed, &self.values);
         for scope in &asked {
-            let read = Read { query: Query::Get(scope.clone()), is_stale: true };
-            let ask = KvAsk::new(Request::Read(read, None), Account::Templates, String::new);
+            let ask = KvAsk::of_files(scope.clone(), None);
             cx.emit(Effect::AskStore(KvClient::Preview(scope.clone()), Some(ask)));
         }
         Stage::Values(asked)
@@ -340,14 +353,14 @@ impl FilePreview {
 /// Renders a file until it has all that it reads of these values. It needs more only if they lack a scope.
 fn draft(
     file: &mut GeneratedFile,
-    values: &SortedMap<Scope, Outcome>,
+    values: &SortedMap<Scope, Values>,
     now: Option<&[u8]>,
     cx: &mut Cx<'_>,
 ) -> Result<Draft, NoDraft> {
     // Each render that goes round again has asked for a scope that no earlier one has.
     for _ in 0..=values.len() {
         if let Some(lookups) = &mut file.lookups {
-            lookups.update(|scope| values.get(scope));
+            lookups.update(|scope| values.get(scope).cloned());
         }
         match file.draft(now, cx) {
             Err(NoDraft::NeedsValues) if unknown_scopes(file, values).is_empty() => {}
@@ -357,7 +370,7 @@ fn draft(
     Err(NoDraft::Failed("it reads other keys in each render".to_owned()))
 }
 
-fn unknown_scopes(file: &GeneratedFile, values: &SortedMap<Scope, Outcome>) -> Vec<Scope> {
+fn unknown_scopes(file: &GeneratedFile, values: &SortedMap<Scope, Values>) -> Vec<Scope> {
     let scopes = file.lookups.iter().flat_map(|lookups| lookups.scopes.keys());
     scopes.filter(|scope| !values.contains_key(*scope)).cloned().collect()
 }

@@ -7,6 +7,7 @@ use crate::config::entry::file::{FileRule, Source};
 use crate::io::Clock;
 use crate::io::mounts::{MountGap, MountedCopy};
 use crate::model::contact::StaleReason;
+use crate::model::encryption::KeyFault;
 use crate::model::problem::Dependency;
 use crate::model::service::Services;
 use std::collections::BTreeMap;
@@ -39,6 +40,12 @@ pub(crate) struct FileReport {
     pub(crate) invalid_keys: BTreeMap<String, String>,
 }
 
+impl FileReport {
+    pub(crate) fn is_held_as_unverified(&self) -> bool {
+        self.state == Some(FileState::Held(HoldReason::Unverified))
+    }
+}
+
 /// Outcome of an attempt to write a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FileState {
@@ -67,6 +74,8 @@ pub(crate) enum HoldReason {
     },
     /// Its template reads keys that are not cached.
     NoValues(kv::Error),
+    /// It reads an encrypted value that this host cannot decrypt or verify, and has no earlier one.
+    Unverified,
 }
 
 /// Why a file does not reflect a change yet.
@@ -166,6 +175,16 @@ impl<'a> Report<'a> {
         })
     }
 
+    /// The encrypted values that files do not get, each with the path and the state of such a file.
+    pub(crate) fn unverified(self) -> impl Iterator<Item = (&'a KeyFault, String, &'a FileReport)> {
+        self.0.groups.files().flat_map(move |file| {
+            let scopes = file.lookups.iter().flat_map(|lookups| lookups.scopes.keys());
+            scopes
+                .flat_map(move |scope| self.0.values.faults(scope))
+                .map(|fault| (fault, file.shown(), &file.report))
+        })
+    }
+
     /// Why a file that routes to this member does not reflect this version of the member list yet; `None` if all do.
     /// With a service, the files of other services do not count.
     pub(crate) fn blocker(
@@ -212,6 +231,9 @@ impl fmt::Display for HoldReason {
             }
             HoldReason::NoValues(error) => {
                 write!(f, "cannot read its keys: {}", crate::model::kv::describe(error))
+            }
+            HoldReason::Unverified => {
+                f.write_str("it reads an encrypted value that this host cannot decrypt or verify")
             }
             HoldReason::TooFewMembers { members, at_least } => {
                 write!(f, "it would have {}, but 'at_least' is {at_least}", counted(members))

@@ -3,16 +3,18 @@
 //! Invariant: a cached value is replaced only by a newer one, and dropped only while the store answers or no template reads any.
 
 use super::groups::Groups;
+use super::report::HoldReason;
+use super::verified::{Values, Verified};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{KvAsk, KvClient};
 use crate::cx::state_file::{self, StateFile};
 use crate::io::{FileContents, FileId};
 use crate::limits::{CONSUL_WAIT, VALUE_WAIT};
-use crate::model::account::Account;
+use crate::model::encryption::{EncryptedPrefixes, KeyFault};
 use std::sync::Arc;
 use villein_core::internal::store::encode;
-use villein_core::internal::store::kv::{Block, Error, Found, Outcome, Query, Read, Request, Scope};
+use villein_core::internal::store::kv::{Block, Error, Found, Outcome, Scope};
 use villein_core::time::Instant;
 use villein_sorted::internal::{SortedMap, SortedSet};
 use xxhash_rust::xxh64::xxh64;
@@ -47,6 +49,8 @@ enum Stage {
 struct Slot {
     /// The last result, or why there has been none.
     outcome: Option<Outcome>,
+    /// What files get of that result.
+    verified: Option<Verified>,
     /// When to ask next, or since when an answer is awaited.
     ask_at: Instant,
     is_asked: bool,
@@ -65,7 +69,11 @@ impl Cache {
     ) {
         if let Some(state_file::Outcome::Read(file)) = StateFile::Values.on_file(id, result, cx) {
             let (store, complete, results) = file.and_then(decode).unwrap_or_default();
-            let slot = |(scope, found)| (scope, Slot::new(Some(Ok(Arc::new(found))), cx.clock.now));
+            let slot = |(scope, found)| {
+                let (found, prefixes) = (Arc::new(found), &cx.settings.dynamic.encrypted_prefixes);
+                let verified = Some(Verified::new(&scope, &found, Some(&found), prefixes));
+                (scope, Slot { outcome: Some(Ok(found)), verified, ..Slot::new(cx.clock.now) })
+            };
             let slots = results.into_iter().map(slot).collect();
             *self = Cache { stage: Stage::Ready, store, complete, slots, has_news: true, ..Cache::default() };
         }
@@ -80,6 +88,7 @@ impl Cache {
             for found in self.slots.values_mut().filter_map(|slot| slot.outcome.as_mut()?.as_mut().ok()) {
                 Arc::make_mut(found).applied = 0;
             }
+            self.verify_all(cx);
         }
         let Some(slot) = self.slots.get_mut(scope) else { return };
         (self.has_news, slot.is_asked) = (true, false);
@@ -97,6 +106,7 @@ impl Cache {
         if is_newer {
             self.is_unsaved |= outcome.is_ok();
             slot.outcome = Some(outcome);
+            slot.verified = slot.verify(scope, &cx.settings.dynamic.encrypted_prefixes);
         }
         // After a failure, a plain read shows whether it is over. So a key without a watch is polled.
         slot.index = match (slot.found(), slot.failure) {
@@ -107,16 +117,38 @@ impl Cache {
         };
     }
 
+    /// The encrypted prefixes or their keys may have changed.
+    pub(super) fn on_reload(&mut self, cx: &Cx<'_>) {
+        self.verify_all(cx);
+    }
+
+    fn verify_all(&mut self, cx: &Cx<'_>) {
+        for (scope, slot) in &mut self.slots {
+            let Some(new) = slot.verify(scope, &cx.settings.dynamic.encrypted_prefixes) else { continue };
+            let old = slot.verified.as_ref().expect("each result is verified when it arrives");
+            self.is_unsaved |= old.stored.items != new.stored.items;
+            self.has_news |= self.is_unsaved || old.values != new.values;
+            slot.verified = Some(new);
+        }
+    }
+
+    /// The encrypted values of this scope that files do not get.
+    pub(super) fn faults(&self, scope: &Scope) -> &[KeyFault] {
+        self.slots.get(scope).and_then(|slot| slot.verified.as_ref()).map_or(&[], |verified| &verified.faults)
+    }
+
     /// `None` if no value of this scope is cached. Otherwise, since when and why it cannot be refreshed, if that is so.
     pub(super) fn freshness(&self, scope: &Scope) -> Option<Result<(), (Instant, Error)>> {
         let slot = self.slots.get(scope).filter(|slot| slot.found().is_some())?;
         Some(slot.failure.map_or(Ok(()), Err))
     }
 
-    /// A copy of all cached results.
-    pub(super) fn cached(&self) -> SortedMap<Scope, Outcome> {
-        let found = self.slots.iter().filter(|(_, slot)| slot.found().is_some());
-        found.filter_map(|(scope, slot)| Some((scope.clone(), slot.outcome.clone()?))).collect()
+    /// What files would get of all cached results with these prefixes.
+    pub(super) fn cached(&self, prefixes: &EncryptedPrefixes) -> SortedMap<Scope, Values> {
+        self.slots
+            .iter()
+            .filter_map(|(scope, slot)| Some((scope.clone(), slot.verify(scope, prefixes)?.values)))
+            .collect()
     }
 
     /// Fetches what the templates read, and gives them what has arrived.
@@ -146,7 +178,7 @@ impl Cache {
         for one in lookups() {
             self.is_unsaved |= one.was_complete && self.complete.insert(one.template);
             for scope in one.scopes.keys() {
-                self.slots.entry(scope.clone()).or_insert_with(|| Slot::new(None, cx.clock.now));
+                self.slots.entry(scope.clone()).or_insert_with(|| Slot::new(cx.clock.now));
             }
         }
         self.due = self.slots.iter_mut().filter_map(|(scope, slot)| slot.advance(scope, cx)).min();
@@ -154,7 +186,7 @@ impl Cache {
             let news = group.files.iter_mut().filter_map(|file| {
                 let one = file.lookups.as_mut()?;
                 one.was_complete |= self.complete.contains(&one.template);
-                one.update(|scope| self.slots.get(scope)?.outcome.as_ref())
+                one.update(|scope| self.slots.get(scope)?.values())
             });
             for urgency in news.collect::<Vec<_>>() {
                 group.change(urgency, cx.clock.now);
@@ -165,8 +197,11 @@ impl Cache {
     pub(super) fn save(&mut self, cx: &mut Cx<'_>) {
         if self.is_unsaved && !StateFile::Values.is_busy(cx) {
             self.is_unsaved = false;
-            let results: Vec<_> =
-                self.slots.iter().filter_map(|(scope, slot)| Some((scope, slot.found()?))).collect();
+            let results: Vec<_> = self
+                .slots
+                .iter()
+                .filter_map(|(scope, slot)| Some((scope, &*slot.verified.as_ref()?.stored)))
+                .collect();
             StateFile::Values.write(seal(&encode(&(self.store, &self.complete, results))), cx);
         }
     }
@@ -177,8 +212,21 @@ impl Cache {
 }
 
 impl Slot {
-    fn new(outcome: Option<Outcome>, now: Instant) -> Slot {
-        Slot { outcome, ask_at: now, is_asked: false, index: None, failure: None }
+    fn new(now: Instant) -> Slot {
+        Slot { outcome: None, verified: None, ask_at: now, is_asked: false, index: None, failure: None }
+    }
+
+    fn verify(&self, scope: &Scope, prefixes: &EncryptedPrefixes) -> Option<Verified> {
+        let found = self.outcome.as_ref()?.as_ref().ok()?;
+        Some(Verified::new(scope, found, self.verified.as_ref().map(|earlier| &*earlier.stored), prefixes))
+    }
+
+    /// `None` until there is an answer.
+    fn values(&self) -> Option<Values> {
+        match self.outcome.as_ref()? {
+            Ok(_) => Some(self.verified.as_ref()?.values.clone()),
+            Err(error) => Some(Err(HoldReason::NoValues(*error))),
+        }
     }
 
     fn found(&self) -> Option<&Found> {
@@ -189,9 +237,8 @@ impl Slot {
     fn advance(&mut self, scope: &Scope, cx: &mut Cx<'_>) -> Option<Instant> {
         if !self.is_asked && self.ask_at <= cx.clock.now {
             self.is_asked = true;
-            let read = Read { query: Query::Get(scope.clone()), is_stale: true };
-            let request = Request::Read(read, self.index.map(|index| Block { index, wait: CONSUL_WAIT }));
-            let ask = KvAsk::new(request, Account::Templates, String::new);
+            let ask =
+                KvAsk::of_files(scope.clone(), self.index.map(|index| Block { index, wait: CONSUL_WAIT }));
             cx.emit(Effect::AskStore(KvClient::Files(scope.clone()), Some(ask)));
         }
         let overdue = self.ask_at + VALUE_WAIT;

@@ -3,12 +3,14 @@
 //! Invariant: a request is charged to its account until it ends, also if its client has gone.
 
 use super::allowances::{Allowances, Charge};
+use super::decryption::Decryption;
 use super::reserve::{self, Reserve};
 use super::{Store, audit};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{KvAnswer, KvAsk, KvClient, RequestId};
 use crate::io::Conn;
+use crate::model::encryption::{Decrypted, Expected};
 use std::sync::Arc;
 use villein_core::internal::earliest;
 use villein_core::internal::store::Input;
@@ -29,6 +31,7 @@ pub(super) struct Clients {
     hidden: SortedSet<(Instant, u64)>,
     allowances: Allowances,
     reserve: Reserve,
+    pub(super) decryption: Decryption,
 }
 
 #[derive(Debug)]
@@ -38,6 +41,8 @@ struct Pending {
     charge: Charge,
     is_read: bool,
     record: Option<audit::Record>,
+    /// Set if the result is to be decrypted.
+    expected: Option<Expected>,
     /// A token's write that waits for its turn, or for its probe.
     unsent: Option<Change>,
     /// The most that a token's write can add to the store, once its turn has come.
@@ -46,7 +51,8 @@ struct Pending {
 
 impl Clients {
     fn finish(&mut self, number: u64, outcome: Outcome, cx: &mut Cx<'_>) {
-        let Some(Pending { client, charge, is_read, record, growth, .. }) = self.pending.remove(&number)
+        let Some(Pending { client, charge, is_read, record, expected, growth, .. }) =
+            self.pending.remove(&number)
         else {
             return;
         };
@@ -58,9 +64,28 @@ impl Clients {
         if let Some(record) = record {
             record.log(account, &outcome, cx);
         }
-        if let Some(client) = client {
-            self.numbers.remove(&client);
-            cx.emit(Effect::StoreAnswered(client, KvAnswer { account, is_read, outcome }));
+        if !is_read && outcome.is_ok() {
+            self.decryption.hurry(cx.clock.now);
+        }
+
+        let Some(client) = client else { return };
+        self.numbers.remove(&client);
+        let (outcome, faults) = match (outcome, expected) {
+            (Ok(found), Some(expected)) => {
+                let Decrypted { found, faults } = self.decryption.decrypt(&found, expected, cx);
+                (Ok(found), faults)
+            }
+            (outcome, _) => (outcome, Arc::default()),
+        };
+        self.deliver(client, KvAnswer { account, is_read, outcome, faults }, cx);
+    }
+
+    fn deliver(&mut self, client: KvClient, answer: KvAnswer, cx: &mut Cx<'_>) {
+        if client == KvClient::Recheck {
+            self.decryption.on_rechecked(answer.outcome.is_ok().then_some(&*answer.faults), cx.clock.now);
+        } else {
+            self.decryption.note(&answer.faults, cx.clock.now);
+            cx.emit(Effect::StoreAnswered(client, answer));
         }
     }
 
@@ -69,6 +94,7 @@ impl Clients {
             self.deferred_deadline(),
             self.hidden.first().map(|(until, _)| *until),
             self.reserve.deadline(),
+            self.decryption.deadline(),
         ])
     }
 
@@ -80,7 +106,7 @@ impl Clients {
 impl Store {
     pub(super) fn ask(&mut self, client: KvClient, ask: Option<KvAsk>, cx: &mut Cx<'_>) {
         self.cancel(&client, cx);
-        let Some(KvAsk { request, account, author, is_hidden }) = ask else { return };
+        let Some(KvAsk { request, account, author, is_hidden, wants_ciphertext }) = ask else { return };
         let is_read = matches!(request, Request::Read(..));
         let charge = if is_read && cx.buffers.is_full(account) {
             Err(Limit::Unread)
@@ -90,14 +116,27 @@ impl Store {
         let charge = match charge {
             Ok(charge) => charge,
             Err(limit) => {
-                let answer = KvAnswer { account, is_read, outcome: Err(Error::Exceeds(limit)) };
-                return cx.emit(Effect::StoreAnswered(client, answer));
+                let answer = KvAnswer {
+                    account,
+                    is_read,
+                    outcome: Err(Error::Exceeds(limit)),
+                    faults: Arc::default(),
+                };
+                return self.clients.deliver(client, answer, cx);
             }
         };
         self.clients.last += 1;
         let (number, record) = (self.clients.last, audit::Record::of(&request, author));
-        let mut pending =
-            Pending { client: Some(client.clone()), charge, is_read, record, unsent: None, growth: None };
+        let expected = Expected::of(&request).filter(|_| !wants_ciphertext);
+        let mut pending = Pending {
+            client: Some(client.clone()),
+            charge,
+            is_read,
+            record,
+            expected,
+            unsent: None,
+            growth: None,
+        };
         self.clients.numbers.insert(client, number);
         let most = match &request {
             Request::Write(change) if account.is_token() && change.check().is_ok() => {
@@ -192,6 +231,9 @@ impl Store {
     }
 
     pub(super) fn resume_reads(&mut self, cx: &mut Cx<'_>) {
+        if let Some(recheck) = self.clients.decryption.take_due_recheck(cx.clock.now) {
+            self.ask(KvClient::Recheck, Some(recheck), cx);
+        }
         while let Some(due) = self.clients.hidden.first().copied().filter(|(until, _)| *until <= cx.clock.now)
         {
             self.clients.hidden.remove(&due);

@@ -2,7 +2,8 @@
 //!
 //! [`Link`] decides. This feature gives it its file, its replica's process and the `hosts`. `transport` carries its messages,
 //! `feed` those for the replica, `requests` serves operators, `margin` a host that is to go, and `describe` makes their sentences.
-//! `keys` serves clients, within their `allowances` and the `reserve`; `audit` logs their changes, and `reach` notes their failures.
+//! `keys` serves clients, within their `allowances` and the `reserve`; `audit` logs their changes, `reach` notes their failures, and
+//! `decryption` opens their results.
 //! `bootstrap` creates the store from the configuration. Others read `cx.voters`.
 //!
 //! Invariant: until the file is read, the voters are unknown, so a host with a store never votes under `lease_voters`.
@@ -11,6 +12,7 @@ mod allowances;
 mod audit;
 mod bootstrap;
 mod channels;
+mod decryption;
 mod describe;
 mod expelled;
 mod feed;
@@ -43,6 +45,7 @@ use crate::cx::ids::FileOwner;
 use crate::cx::request::{KvAsk, KvClient, RequestId};
 use crate::io::{Conn, Contents, FileContents, FileId, FileOp};
 use crate::limits::STORE_SEARCH;
+use crate::model::encryption::Fault as ValueFault;
 use crate::model::shutdown::{Departure, Ending};
 use crate::model::voters::Voters;
 use crate::text::escape;
@@ -60,7 +63,7 @@ use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::internal::{ChangeVoters, MarginFor};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Inputs of [`Store`].
 pub(crate) enum Input<'a> {
@@ -167,6 +170,8 @@ pub(crate) struct Report<'a> {
     pub(crate) delays_exit: bool,
     /// Whether its replica leads, and needs each change of a member.
     pub(crate) follows_members: bool,
+    /// The encrypted values that clients have read, and that still do not verify.
+    pub(crate) unverified: &'a SortedMap<Text, ValueFault>,
     reach: &'a Reach,
 }
 
@@ -296,6 +301,7 @@ impl Store {
             link,
             unreadable: self.unreadable.as_ref().map(|failed| failed.reason.as_str()),
             kept_logs: &self.kept_logs.paths,
+            unverified: &self.clients.decryption.unverified,
             reach: &self.reach,
             awaited: self.bootstrap.as_ref().map(|bootstrap| bootstrap.obstacle.as_str()),
             due_at: self.bootstrap.as_ref().map(|bootstrap| bootstrap.due_at),
@@ -305,6 +311,10 @@ impl Store {
     }
 
     fn on_reload(&mut self, cx: &Cx<'_>) {
+        self.clients.decryption.hurry(cx.clock.now);
+        if self.link.as_deref().and_then(Link::list).is_some() {
+            self.clients.decryption.read_prefixes(&cx.settings.dynamic.encrypted_prefixes, cx.clock.now);
+        }
         self.bootstrap = self.bootstrap.take().or_else(|| Bootstrap::new(cx));
         if let Some(link) = &mut self.link {
             link.expect_store(cx.settings.expected_store());

@@ -5,6 +5,7 @@
 
 use crate::limits::{TOKEN_CAPACITY, TOKEN_WINDOW};
 use crate::model::account::Account;
+use crate::model::kv::stores_value;
 use std::collections::VecDeque;
 use villein_core::internal::store::kv::{
     Change, Entry, Found, Op, Query, Read, Request, Usage, Verb, limits,
@@ -109,7 +110,7 @@ pub(super) fn probe(change: &Change) -> Request {
 
 fn storing(change: &Change) -> impl Iterator<Item = &Op> {
     let ops = if let Change::Transaction(ops) = change { &ops[..] } else { &[] };
-    ops.iter().filter(|op| matches!(op.verb, Verb::Set | Verb::Cas(_) | Verb::Lock(_) | Verb::Unlock(_)))
+    ops.iter().filter(|op| stores_value(op.verb))
 }
 
 fn combine(one: Usage, other: Usage, with: fn(usize, usize) -> usize) -> Usage {

@@ -4,6 +4,7 @@
 
 use super::row::Subject;
 use super::{Code, Problem, Severity};
+use crate::model::exposure::Kind;
 use crate::text::suggest::nearest;
 use std::fmt;
 use villein_core::gotext::quote;
@@ -23,8 +24,12 @@ impl Acceptance {
             None => (text.trim(), None),
         };
 
+        if Kind::acceptable(word.as_bytes()).is_some() {
+            return Err(format!("a finding of the security audit has no subject; write \"{word}\" alone"));
+        }
         let Some(code) = Code::parse(word) else {
-            let codes: Vec<&str> = Code::all().map(|code| code.row().code).collect();
+            let codes: Vec<&str> =
+                Code::all().map(|code| code.row().code).chain(Kind::ACCEPTABLE.map(Kind::code)).collect();
             let remedy = nearest(word, &codes).map_or_else(
                 || "write CODE or CODE:SUBJECT, with a code that 'villein doctor' shows".to_owned(),
                 |other| format!("did you mean \"{other}\"?"),

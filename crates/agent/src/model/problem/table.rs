@@ -382,6 +382,12 @@ problems! {
         /// The store has reached 80 % of a [limit](../guides/key-value-store.md#limits). This is critical once tokens cannot write.
         StoreFull = "store-full": Warning | Critical, STORE, Part("the store"), [full_store, many_sessions],
             scope: Cluster, maintenance: Never, repair: Repair::StoreCommits;
+        /// A file or a client has read a value below an [encrypted prefix](../guides/secrets.md) that this host cannot decrypt or
+        /// verify. The value is not used.
+        ValueUnverified = "value-unverified": Critical, STORE, Described,
+            [unverified_value, unknown_value_key, missing_value_key], has_own_alert: true;
+        /// An encrypted prefix has `accept_plain`, so its [conversion](../guides/secrets.md#convert-an-existing-prefix) is not finished.
+        PlainValuesAccepted = "plain-values-accepted": Warning, STORE, Described, [unfinished_conversion], has_own_alert: true;
         /// [Copies of the store have differed](../guides/voters.md#copies-that-differ). The problem stays until you dismiss it.
         StoreDiverged = "store-diverged": Critical, VOTERS, Part("the copies of the store"), [diverged_store],
             maintenance: Never;

@@ -49,6 +49,11 @@ pub(super) fn evaluate(
         }
 
         evaluate_losses(effect, proposal, findings);
+        // Also without a change of its entry, because a key may have been removed too early.
+        if matches!(effect.fate, Fate::Held(HoldReason::Unverified)) && !is_new && !effect.was_unverified {
+            let text = format!("{} could not be generated: {}", effect.path, HoldReason::Unverified);
+            findings.harm(HarmKind::FileFails, &effect.path, text);
+        }
         if (effect.is_redefined || changes_host) && !effect.was_failing {
             evaluate_failures(effect, is_new, findings);
         }

@@ -107,7 +107,8 @@ impl Preview {
             && let Some((rule, proposal)) =
                 self.plan.dynamic.files.get(self.effects.len()).zip(self.proposal.as_ref())
         {
-            self.file = Some(view.features.files.report().preview(rule, proposal, cx));
+            let prefixes = &self.plan.dynamic.encrypted_prefixes;
+            self.file = Some(view.features.files.report().preview(rule, prefixes, proposal, cx));
         }
         self.file.is_none()
     }

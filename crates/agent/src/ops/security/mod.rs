@@ -130,13 +130,21 @@ impl Security {
         self.audits.insert(id, Audit { requester, found, until: cx.clock.now + AUDIT_DISK_TIME });
     }
 
-    pub(crate) fn on_files(&mut self, files: &ExposedFiles, cx: &mut Cx<'_>) {
+    pub(crate) fn on_files(&mut self, files: &ExposedFiles, writable: &[Vec<u8>], cx: &mut Cx<'_>) {
         let Some(Audit { requester, mut found, .. }) = self.audits.remove(&files.id) else { return };
 
         for path in &files.readable {
             let what = format!("every local user can read the secrets in {}", escape::line(path));
             let remedy = format!("run 'chmod o-rwx {}', and replace those secrets", argument(path));
             found.push(Exposure::new(Kind::SecretReadable, &what, &remedy));
+        }
+        for path in writable {
+            let what = format!(
+                "every local user can write {}, and so have the agent run any command",
+                escape::line(path)
+            );
+            let remedy = format!("run 'chmod o-w {}', and check the configuration", argument(path));
+            found.push(Exposure::new(Kind::ConfigWritable, &what, &remedy));
         }
         for (path, why) in &files.failed {
             let why = format!("cannot inspect {}: {why}", escape::line(path));
@@ -147,7 +155,10 @@ impl Security {
     }
 
     /// Passes on the findings about this host.
-    fn deliver(&mut self, requester: Requester, found: Vec<Exposure>, cx: &mut Cx<'_>) {
+    fn deliver(&mut self, requester: Requester, mut found: Vec<Exposure>, cx: &mut Cx<'_>) {
+        for exposure in &mut found {
+            exposure.accept(&cx.settings.dynamic.accepted_findings);
+        }
         match requester {
             Requester::Peer(call) => cx.send(call, &PeerMessage::Audited(bounded(found))),
             Requester::Client(client, names) => self.survey(client, &names, bounded(found), cx),
@@ -204,12 +215,15 @@ impl Security {
         found.stable_sort_by(|(host, one), (other_host, other)| {
             (!one.is_critical, &one.code, host).cmp(&(!other.is_critical, &other.code, other_host))
         });
-        let records = found.into_iter().map(|(node, exposure)| Finding {
-            weight: if exposure.is_critical { "bad" } else { "odd" }.into(),
-            node,
-            what: exposure.what.into(),
-            remedy: exposure.remedy.into(),
-            code: exposure.code.into(),
+        let records = found.into_iter().map(|(node, exposure)| {
+            let (weight, code) = exposure.weight_and_code();
+            Finding {
+                weight: weight.into(),
+                code: code.into(),
+                node,
+                what: exposure.what.into(),
+                remedy: exposure.remedy.into(),
+            }
         });
         cx.respond(client, Response::Body(AnyReply::Findings(records.collect())));
     }

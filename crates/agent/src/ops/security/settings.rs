@@ -68,6 +68,7 @@ impl Subject<'_> {
         found.extend(self.rpc());
         found.extend(self.plain_http());
         found.extend(self.loopback_grants());
+        found.extend(self.reused_tokens());
 
         if self.sources.is_binary
             && self.sources.flags.encrypt_key.as_ref().is_some_and(|key| !key.is_empty())
@@ -104,7 +105,7 @@ impl Subject<'_> {
         let mut found = Vec::new();
         let needs_token = !self.settings.dynamic.rpc_auth.is_empty();
         let anybody_changes = !needs_token && self.settings.dynamic.rpc_changes == Changes::Anybody;
-        if reach == Reach::Network && (needs_token || self.has_kv_token()) {
+        if reach == Reach::Network && (needs_token || self.settings.dynamic.has_kv_token()) {
             found.push(token_in_clear("rpc_addr", address, REMEDY));
         }
         if reach == Reach::Network && !needs_token {
@@ -125,8 +126,35 @@ impl Subject<'_> {
         found
     }
 
-    fn has_kv_token(self) -> bool {
-        self.settings.dynamic.kv_tokens.iter().any(|entry| !entry.token.is_empty())
+    /// Whoever is given the weaker token for a dashboard or an application has the stronger one too.
+    fn reused_tokens(self) -> Vec<Exposure> {
+        let dynamic = &self.settings.dynamic;
+        let read = ("http_read_token".to_owned(), &dynamic.http_read_token);
+        let full = ("rpc_auth".to_owned(), &dynamic.rpc_auth);
+        let mut between = vec![("http_register_token".to_owned(), &dynamic.http_register_token)];
+        between.extend(
+            dynamic
+                .kv_tokens
+                .iter()
+                .enumerate()
+                .map(|(at, entry)| (format!("kv_tokens[{at}]"), &entry.token)),
+        );
+
+        // Those in between may be equal, because a client of the Consul API has only one token.
+        let pairs = between.iter().flat_map(|token| [(&read, token), (token, &full)]).chain([(&read, &full)]);
+        let equal = pairs.filter(|((_, weaker), (_, stronger))| {
+            !weaker.is_empty() && weaker.reveal() == stronger.reveal()
+        });
+        equal
+            .map(|((weaker, _), (stronger, _))| {
+                let what = format!("{weaker} equals {stronger}, so its holders have those rights too");
+                Exposure::new(
+                    Kind::TokenReused,
+                    &what,
+                    &format!("replace {stronger} with the output of 'villein keygen', and reload the agent"),
+                )
+            })
+            .collect()
     }
 
     /// Without any token, these listeners refuse all other hosts.
@@ -136,7 +164,7 @@ impl Subject<'_> {
 
         let dynamic = &self.settings.dynamic;
         let tokens = [&dynamic.rpc_auth, &dynamic.http_read_token, &dynamic.http_register_token];
-        if tokens.iter().all(|token| token.is_empty()) && !self.has_kv_token() {
+        if tokens.iter().all(|token| token.is_empty()) && !dynamic.has_kv_token() {
             return Vec::new();
         }
 

@@ -45,6 +45,10 @@ fn listeners_are_evaluated_by_reach_tokens_and_tls() {
         (json!({"consul_addr": local, "kv_tokens": [{"loopback": true, "prefix": "*"}]}), "secret-readable"),
         (json!({"http_addr": local, "http_register_loopback": true}), "local-changes"),
         (json!({"consul_addr": local, "consul_maintenance_loopback": true}), "local-changes"),
+        (json!({"rpc_auth": "hunter2", "http_read_token": "hunter2"}), "token-reused"),
+        (json!({"http_read_token": "hunter2", "http_register_token": "hunter2"}), "token-reused"),
+        (json!({"rpc_auth": "hunter2", "kv_tokens": [{"token": "hunter2", "prefix": "a/"}]}), "token-reused"),
+        (json!({"http_register_token": "hunter2", "kv_tokens": [{"token": "hunter2", "prefix": "a/"}]}), ""),
     ] {
         assert_eq!(audit(&file, true), expected, "{file}");
     }
@@ -92,11 +96,16 @@ fn disk_that_hangs_leaves_the_host_partly_examined() {
 
     test.advance(AUDIT_DISK_TIME);
     security.handle(Input::Tick, &mut test.cx());
-    security.on_files(&ExposedFiles::default(), &mut test.cx());
+    security.on_files(&ExposedFiles::default(), &[], &mut test.cx());
 
     let Some(Effect::Command(_, Command::Say { body, .. })) = test.effects.pop_front() else {
         panic!("no answer")
     };
     assert_eq!(codes(&read_answer(Ok(&body))), "rpc-open not-examined");
     assert!(test.effects.is_empty() && security.deadline().is_none());
+}
+
+#[test]
+fn codes_of_findings_differ_from_those_of_problems() {
+    assert!(Kind::ACCEPTABLE.iter().all(|kind| crate::model::problem::Code::parse(kind.code()).is_none()));
 }

@@ -120,6 +120,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(super::duty_traffic::problems(view.features.duties.report(), cx));
     all.extend(duties::of_single_voter(view, cx));
     all.extend(super::store::of_host(view, cx));
+    all.extend(super::encrypted_values::problems(view, cx));
     all.extend(files::warnings(view));
     all.extend(super::unknown_services::problems(view, cx));
     all.extend(slow_handler(view, now));

@@ -21,6 +21,7 @@ mod differing_addresses;
 pub(crate) mod drain_reasons;
 mod duties;
 mod duty_traffic;
+mod encrypted_values;
 mod explanation;
 mod files;
 pub(crate) mod history;

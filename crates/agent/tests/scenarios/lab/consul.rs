@@ -21,6 +21,7 @@ pub(crate) struct Reply {
     pub(crate) status: u16,
     /// Value of `X-Consul-Index`.
     pub(crate) index: Option<u64>,
+    pub(crate) knows_leader: bool,
     pub(crate) body: String,
 }
 
@@ -56,6 +57,7 @@ impl Client {
         Some(Reply {
             status: head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("it is HTTP"),
             index: index.map(|index| index.parse().expect("it is a number")),
+            knows_leader: head.contains("X-Consul-KnownLeader: true"),
             body: if head.contains("Transfer-Encoding: chunked") { unchunk(body).0 } else { body.to_owned() },
         })
     }

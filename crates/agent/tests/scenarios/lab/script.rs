@@ -271,6 +271,7 @@ impl Machine {
             Action::PrintError(bytes) => self.printed_errors.push_str(text(bytes)),
             Action::CheckWritable(_)
             | Action::LoadTls(_)
+            | Action::Preflight(_)
             | Action::UnixRequest { .. }
             | Action::UnixClose(_) => {}
             _ => unreachable!("no test answers {action:?}"),

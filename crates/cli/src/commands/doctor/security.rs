@@ -30,16 +30,20 @@ pub(super) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
         error => failed("Error querying the agent")(error),
     })?;
 
+    let open: Vec<&Finding> = findings.iter().filter(|finding| finding.weight != "note").collect();
     let text = match format {
         Format::Json => super::shown(&findings, format, terminal),
         Format::Text if findings.is_empty() => "No exposure was found.\n".to_owned(),
+        Format::Text if open.is_empty() => {
+            super::lines(&grouped(&findings), terminal) + "No other exposure was found.\n"
+        }
         Format::Text => super::lines(&grouped(&findings), terminal),
     };
     out.write_all(text.as_bytes())?;
 
-    if findings.is_empty() {
+    if open.is_empty() {
         Ok(())
-    } else if findings.iter().all(|finding| finding.code == NOT_EXAMINED) {
+    } else if open.iter().all(|finding| finding.code == NOT_EXAMINED) {
         Err(Failure::Status(INCOMPLETE))
     } else {
         Err(Failure::AlreadyReported)

@@ -7,16 +7,18 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 use serde_json::ser::{PrettyFormatter, Serializer};
+use villein_agent::internal::model::encryption::OVERHEAD;
 use villein_agent::internal::model::kv::{describe, from_base64};
+use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::{encoding, escape};
 use villein_core::internal::store::kv::{Change, Entry, Op, Verb, limits};
 use villein_core::text::Text;
-use villein_rpc::internal::kv::{KvEntry, KvOp};
+use villein_rpc::internal::kv::{KvEntry, KvOp, KvRequest, mode};
 use villein_store::internal::{Salvage, Unreadable, salvage};
 
-use super::{call, read_source, refused, transaction};
+use super::{call, check, read_source, refused, transaction};
 use crate::args::KvArgs;
-use crate::commands::{Outcome, connect, warn};
+use crate::commands::{Outcome, connect, for_stderr, warn};
 
 /// Bytes of a file: a full store in base64, with room to spare.
 const FILE: usize = 2 * limits::BYTES;
@@ -91,18 +93,45 @@ pub(super) fn export_log(path: &[u8], prefix: &[u8], out: &mut impl Write) -> Ou
 pub(super) fn import(source: &[u8], args: &KvArgs, out: &mut impl Write) -> Outcome {
     let ops = parse(&read_source(source, FILE + 1)?)
         .map_err(|why| refused(&format!("nothing was imported: {why}")))?;
-    let (mut client, total, mut ops) = (connect(&args.rpc)?, ops.len(), ops.into_iter().peekable());
-    while ops.peek().is_some() {
-        let (done, mut bytes) = (total - ops.len(), 0);
-        let mut fits = |op: &KvOp| {
-            bytes += op.key.len() + op.value.len();
-            bytes <= limits::TRANSACTION
-        };
-        let batch = std::iter::from_fn(|| ops.next_if(&mut fits)).take(limits::OPERATIONS).collect();
-        call(&mut client, transaction(batch))
+    let (mut client, total) = (connect(&args.rpc)?, ops.len());
+    let mode = if args.force { mode::FORCE } else { mode::IMPORT };
+    let batches: Vec<KvRequest> = batches(ops).map(|ops| transaction(ops, mode)).collect();
+
+    let mut plain = Vec::new();
+    for batch in &batches {
+        let reply = check(&mut client, batch.clone()).inspect_err(|_| warn("Nothing was imported."))?;
+        plain.extend(reply.unwrap_or_default().entries.into_iter().map(|entry| entry.key));
+    }
+    if !plain.is_empty() {
+        // Another member may have planted one of them before the export.
+        warn(&for_stderr(&format!(
+            "These plain values are encrypted now, so their readers will trust them: {}",
+            listed(&plain)
+        )));
+    }
+
+    let mut done = 0;
+    for batch in batches {
+        let count = batch.ops.len();
+        call(&mut client, batch)
             .inspect_err(|_| warn(&format!("Imported {done} of {total} keys; it is safe to try again.")))?;
+        done += count;
     }
     Ok(writeln!(out, "Imported {total} {}", if total == 1 { "key" } else { "keys" })?)
+}
+
+/// Each fits a transaction, also if the agent encrypts its values.
+fn batches(ops: Vec<KvOp>) -> impl Iterator<Item = Vec<KvOp>> {
+    let mut ops = ops.into_iter().peekable();
+    std::iter::from_fn(move || {
+        ops.peek()?;
+        let mut bytes = 0;
+        let mut fits = |op: &KvOp| {
+            bytes += op.key.len() + op.value.len() + OVERHEAD;
+            bytes <= limits::TRANSACTION
+        };
+        Some(std::iter::from_fn(|| ops.next_if(&mut fits)).take(limits::OPERATIONS).collect())
+    })
 }
 
 fn parse(file: &[u8]) -> Result<Vec<KvOp>, String> {

@@ -1,6 +1,7 @@
 //! `kv`: reads and writes the store. Errors go to stderr, because scripts take the output for a value.
 
 mod backup;
+mod encrypt;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -14,7 +15,7 @@ use villein_agent::internal::model::kv::cleaned;
 use villein_agent::internal::text::escape;
 use villein_core::internal::store::kv::limits;
 use villein_host::internal::fs::path::open_input;
-use villein_rpc::internal::kv::{self, KvEntry, KvOp, KvReply, KvRequest, code};
+use villein_rpc::internal::kv::{self, KvEntry, KvOp, KvReply, KvRequest, code, mode};
 use villein_rpc::system::os_words;
 use villein_rpc::{Client, RpcError, Text};
 
@@ -94,15 +95,19 @@ fn perform(args: &KvArgs, out: &mut impl Write) -> Outcome {
             )
         }
         [b"watch", _] => watch(args, get, is_json, out),
-        [b"export"] | [b"export", _] => backup::export(&ask(args, read("get-tree"))?.entries, out),
+        [b"export"] | [b"export", _] => backup::export(
+            &ask(args, KvRequest { mode: mode::EXPORT.into(), ..read("get-tree") })?.entries,
+            out,
+        ),
+        [b"encrypt", _] => encrypt::run(&key, args, out),
         [b"import", source] => backup::import(source, args, out),
-        [b"get" | b"watch" | b"delete" | b"del" | b"rm" | b"list" | b"ls" | b"export", ..] => {
+        [b"get" | b"watch" | b"delete" | b"del" | b"rm" | b"list" | b"ls" | b"export" | b"encrypt", ..] => {
             Err(refused("this action takes one key or prefix, as in: villein kv get app/limit"))
         }
         [b"import", ..] => Err(refused("import takes one file, or - for standard input")),
-        _ => {
-            Err(Failure::Misuse(Some("The action must be get, put, delete, list, watch, export or import.")))
-        }
+        _ => Err(Failure::Misuse(Some(
+            "The action must be get, put, delete, list, watch, export, import or encrypt.",
+        ))),
     }
 }
 
@@ -144,11 +149,19 @@ fn write(args: &KvArgs, verbs: [&str; 2], op: KvOp) -> Outcome {
         flags: number(&args.flags, "-flags takes an unsigned number")?,
         ..op
     };
-    ask(args, transaction(vec![op])).map(drop)
+    ask(args, transaction(vec![op], if args.force { mode::FORCE } else { "" })).map(drop)
 }
 
-fn transaction(ops: Vec<KvOp>) -> KvRequest {
-    KvRequest { action: "txn".into(), ops, ..KvRequest::default() }
+fn transaction(ops: Vec<KvOp>, mode: &str) -> KvRequest {
+    KvRequest { action: "txn".into(), ops, mode: mode.into(), ..KvRequest::default() }
+}
+
+/// Asks the agent how it would treat a transaction. `None` if its release has no encrypted prefixes.
+fn check(client: &mut Client, request: KvRequest) -> Result<Option<KvReply>, Failure> {
+    match send(client, KvRequest { action: "check".into(), ..request }) {
+        Err(RpcError::Refused(why)) if why == "unknown action or verb" => Ok(None),
+        reply => checked(reply).map(Some),
+    }
 }
 
 /// Prints what is there, and then each change. It outlasts a lost quorum and a restart of the agent.

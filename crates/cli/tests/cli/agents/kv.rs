@@ -13,7 +13,7 @@ agent_tests! {
     kv_watch_and_private_files_follow_a_key_across_a_crash,
     control_characters_are_escaped_only_for_a_terminal,
     world_readable_file_with_values_is_a_warning,
-    kv_token_alone_is_refused_over_tcp_with_rpc_auth,
+    kv_token_alone_is_enough_over_tcp_with_rpc_auth,
 }
 
 fn kv_commands_store_compare_and_restore(runtime: Runtime) {
@@ -156,7 +156,7 @@ fn world_readable_file_with_values_is_a_warning(runtime: Runtime) {
     assert_eq!(render("private"), "");
 }
 
-fn kv_token_alone_is_refused_over_tcp_with_rpc_auth(runtime: Runtime) {
+fn kv_token_alone_is_enough_over_tcp_with_rpc_auth(runtime: Runtime) {
     let (all, shop) = ("token-that-allows-everything", "token-for-the-keys-of-the-shop");
     let host = Host::new(
         "both",
@@ -172,6 +172,11 @@ fn kv_token_alone_is_refused_over_tcp_with_rpc_auth(runtime: Runtime) {
     let socket = format!("unix:{}", host.dir.path("rpc.sock").display());
     succeeds(&host, &format!("init -rpc-addr={socket}"));
     first("the store answers", || get(&socket), |printed| printed.stderr.contains("No such key"));
-    let refused = get(&host.agent.rpc);
-    assert!(refused.status == Some(1) && refused.stderr.contains("Authentication required"), "{refused:?}");
+
+    // It is the first request of its connection, and far longer than one that shows `rpc_auth`.
+    let value = "x".repeat(100_000);
+    let put = ["kv", "put", "shop/a", &value, "-rpc-addr", &host.agent.rpc];
+    let stored = run(Command::new(Program::Villein.path()).args(put).env("VILLEIN_KV_TOKEN", shop));
+    assert_eq!(stored.status, Some(0), "{stored:?}");
+    assert!(get(&host.agent.rpc).stdout == value);
 }

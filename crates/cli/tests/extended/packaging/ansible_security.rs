@@ -67,6 +67,8 @@ fn all_options(control: &Control<'_>, signer: &str) -> Value {
         "villein_authorized_keys": [public.trim()],
         "villein_tls_client_ca": "{{ site_ca }}",
         "villein_hardening_grants": ["ReadWritePaths=/granted"],
+        "villein_encrypted_prefixes": [{"prefix": "secret/"}],
+        "villein_kv_keys": [{"prefix": "secret/", "id": "a", "key": "MDEyMzQ1Njc4OWFiY2RlZg==", "encrypts": true}],
     })
 }
 
@@ -103,6 +105,7 @@ fn turn_on(site: &Site, control: &Control<'_>) {
     site.on("mon", &format!("! {}", scrape(site, "https", "")));
     site.on("mon", "villein exec -signing-key=/first -- touch /granted/file && villein kv put kept yes");
     assert_eq!(site.on("mon", "stat -c %U /granted/file"), "villein\n");
+    site.on("mon", "villein kv put secret/a yes && villein kv export secret/ | grep /3ZpbGxlaW4");
 }
 
 fn replace_keys(site: &Site, control: &Control<'_>) {

@@ -66,14 +66,16 @@ fn https_check_verifies_the_certificate_by_default() {
         register(&host, &json!({"Name": "app", "Port": 80, "Checks": checks}));
         succeeds(&host, "register -service=own -port=443 -check=tcp -check=https:/// -tls-skip-verify");
         for (id, expected) in
-            [("skip", "passing"), ("service:own:2", "passing"), ("name", "invalid peer certificate")]
+            [("skip", "passing"), ("service:own:2", "passing"), ("name", "the server's certificate is")]
         {
             await_check(id, expected);
         }
         let mut trusting = Kind::from(Runtime::Smol).command();
         trusting.env("SSL_CERT_FILE", dir.path("cert"));
         host.replace("TERM", trusting);
-        for (id, expected) in [("name", "passing"), ("tcp", "passing"), ("address", "not valid for name")] {
+        for (id, expected) in
+            [("name", "passing"), ("tcp", "passing"), ("address", "is not valid for 127.0.0.1")]
+        {
             await_check(id, expected);
         }
     });

@@ -131,8 +131,8 @@ fn essence(value: Value) -> Value {
             Value::Array(items)
         }
         Value::Object(mut fields) => {
-            // A node's ID is random, and a member's port and tags belong to the gossip protocol.
-            if fields.contains_key("Node") {
+            // The ID of a node or an event is random, and a member's port and tags belong to the gossip protocol.
+            if fields.contains_key("Node") || fields.contains_key("Payload") {
                 fields.remove("ID");
             }
             if fields.contains_key("Addr") {

@@ -52,7 +52,7 @@ fn grpc_checks_follow_a_real_server() {
                 json!({"GRPC": ":9001", "GRPCUseTLS": true, "TLSServerName": "shop.test"}),
                 "passing",
             ),
-            ("other-name", json!({"GRPC": ":9001", "GRPCUseTLS": true}), "not valid for name"),
+            ("other-name", json!({"GRPC": ":9001", "GRPCUseTLS": true}), "is not valid for 127.0.0.1"),
             ("unknown", json!({"GRPC": ":9000/shop.v1.None"}), "does not know this service name"),
             ("bare", json!({"GRPC": ":9002"}), "lacks the service grpc.health.v1.Health"),
             ("no-tls", json!({"GRPC": ":9000", "GRPCUseTLS": true}), "TLS: "),

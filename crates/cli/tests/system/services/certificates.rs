@@ -41,7 +41,7 @@ fn shell(host: &Host, root: &TempDir, line: &str) -> String {
 
 /// Creates the guide's key and scripts, and gives the load balancer its settings.
 fn install(balancer: &mut Host, root: &TempDir) {
-    let variant = |language| blocks("Encrypt the private key", language, root);
+    let variant = |language| blocks("Encrypt the private key with age", language, root);
     root.script("villein", &format!("exec {} \"$@\"", Program::Villein.path()));
     root.script("certbot", CERTBOT);
     root.script("systemctl", "echo \"$@\" >> $ROOT/reloads");

@@ -12,5 +12,6 @@ mod links;
 mod load_balancers;
 mod notifications;
 mod owned_files;
+pub(crate) mod secrets;
 mod template_errors;
 mod tls;

@@ -54,6 +54,7 @@ fn twins_are_one_instance_for_0_7_and_after_a_downgrade() {
     for (change, expected) in [
         ("check/pass/service:b", "a=well"),
         ("service/deregister/a", "a=well"),
+        ("check/fail/service:c", "a=well"),
         ("check/fail/service:b", "a=ill"),
         ("check/pass/service:c", "a=well"),
     ] {

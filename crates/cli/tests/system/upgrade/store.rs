@@ -34,6 +34,14 @@ pub(crate) fn share_a_store_with_long_keys(runtime: Runtime, release: Release, n
 }
 
 #[test]
+fn voter_of_0_7_carries_encrypted_values() {
+    let Some(program) = V0_7.binary() else { return };
+    let mut voter = Host::new("voter", "127.69.70.201", Runtime::Smol, |_| json!({}));
+    downgrade(&mut voter, &program);
+    crate::services::secrets::keep_a_secret(&voter, "127.69.70.202");
+}
+
+#[test]
 fn rollback_to_0_7_keeps_what_this_build_has_written() {
     let (Some(program), Some(site)) = (V0_7.binary(), release_0_7::site("rollback-0-7")) else { return };
     site.write_and_roll_back(&program, release_0_7::assert_state_is_kept);

@@ -4,6 +4,7 @@
 
 use super::{Clients, Latch, Session, State, TlsServer};
 use crate::limits;
+use crate::net::tls_errors::{Peer, cause, explain};
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, future};
 use rustls::ServerConnection;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -45,7 +46,12 @@ impl TlsServer {
         self.first_load.closed().await;
         let State { config, clients_changed, .. } = self.state().clone();
         let Some(config) = config else {
-            return Err(refuse(stream, UNAVAILABLE, "this listener has no usable certificate files").await);
+            return Err(refuse(
+                stream,
+                UNAVAILABLE,
+                "this listener has no usable certificate, or no authority for clients",
+            )
+            .await);
         };
 
         let mut connection = Box::new(ServerConnection::new(config).map_err(io::Error::other)?);
@@ -76,7 +82,9 @@ impl TlsServer {
                 connection.write_tls(&mut answer)?;
             }
             if let Err(error) = result {
-                return Err(refuse(stream, &answer, &error.to_string()).await);
+                let why =
+                    cause(&error).map_or_else(|| error.to_string(), |error| explain(error, Peer::Client));
+                return Err(refuse(stream, &answer, &why).await);
             }
             stream.write_all(&answer).await?;
             if !connection.is_handshaking() {

@@ -88,7 +88,11 @@ impl TlsServer {
         }
         match files.client_ca_file.as_deref().map(pem::authorities) {
             None => new.clients = Clients::Anybody,
-            Some(Ok(authorities)) => new.clients = Clients::CertifiedBy(Arc::new(authorities)),
+            Some(Ok(Some(authorities))) => new.clients = Clients::CertifiedBy(Arc::new(authorities)),
+            Some(Ok(None)) => {
+                errors.extend(files.client_ca_file.as_deref().map(|path| pem::no_authority(path).reason));
+                new.clients = Clients::Nobody;
+            }
             Some(Err(error)) => {
                 errors.push(error.reason);
                 if old.clients == Clients::Anybody {

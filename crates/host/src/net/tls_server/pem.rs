@@ -14,6 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
 use villein_agent::internal::io::TlsFiles;
+use villein_agent::internal::text::encoding;
 
 /// The authorities of client certificates.
 #[derive(Debug)]
@@ -31,7 +32,10 @@ impl PartialEq for Authorities {
 /// Finds what is wrong with these files. The keys are relative to their entry of `tls`.
 pub(crate) fn check(files: &TlsFiles) -> Vec<Diagnostic> {
     let of_pair = pair(files).map_or_else(Some, |pair| check_dates(&pair, &files.cert_file));
-    let of_authorities = files.client_ca_file.as_deref().and_then(|path| authorities(path).err());
+    let of_authorities = files.client_ca_file.as_deref().and_then(|path| match authorities(path) {
+        Ok(found) => found.is_none().then(|| no_authority(path)),
+        Err(error) => Some(error),
+    });
     of_pair.into_iter().chain(of_authorities).collect()
 }
 
@@ -53,8 +57,19 @@ pub(super) fn pair(files: &TlsFiles) -> Result<CertifiedKey, Diagnostic> {
     })
 }
 
-pub(super) fn authorities(path: &Path) -> Result<Authorities, Diagnostic> {
+/// Only a warning, because an error would stop the reload that withdraws the last authority.
+pub(super) fn no_authority(path: &Path) -> Diagnostic {
+    let why =
+        format!("{} has no authority, so no client is admitted: add the certificate of one", path.display());
+    Diagnostic::new(Severity::Warning, "client_ca_file", why)
+}
+
+/// `None` if all authorities have been removed from the file.
+pub(super) fn authorities(path: &Path) -> Result<Option<Authorities>, Diagnostic> {
     let file = PemFile::read("client_ca_file", path)?;
+    if !file.text.contains("-----BEGIN") && !file.text.contains(char::REPLACEMENT_CHARACTER) {
+        return Ok(None);
+    }
     let certificates = file.certificates()?;
     let invalid = || file.error("has an invalid certificate: copy the authority's certificate again");
 
@@ -63,7 +78,7 @@ pub(super) fn authorities(path: &Path) -> Result<Authorities, Diagnostic> {
         roots.add(certificate.clone()).map_err(|_| invalid())?;
     }
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider().into()).build();
-    Ok(Authorities { certificates, verifier: verifier.map_err(|_| invalid())? })
+    Ok(Some(Authorities { certificates, verifier: verifier.map_err(|_| invalid())? }))
 }
 
 /// Without a better one, the agent still serves such a certificate, because its own clock may be wrong.
@@ -91,7 +106,10 @@ pub(super) fn check_dates(pair: &CertifiedKey, path: &Path) -> Option<Diagnostic
 struct PemFile<'a> {
     setting: &'static str,
     path: &'a Path,
-    bytes: Vec<u8>,
+    /// With each marker at the beginning of a line, and without comments.
+    text: String,
+    /// Whether a certificate has its last line, but not its first.
+    lacks_beginning: bool,
 }
 
 impl<'a> PemFile<'a> {
@@ -101,22 +119,45 @@ impl<'a> PemFile<'a> {
             .map_err(|error| path_error("open", path, &error))
             .and_then(|file| read_whole(&file, path, limits::PEM_FILE))
             .map_err(|why| Diagnostic::new(Severity::Warning, setting, why))?;
-        Ok(PemFile { setting, path, bytes })
+
+        // `cat` joins files that have a byte-order mark, or no final newline.
+        let whole = String::from_utf8_lossy(&encoding::utf8(&bytes))
+            .replace('\u{feff}', "")
+            .replace("----------BEGIN ", "-----\n-----BEGIN ");
+        let lines: Vec<&str> = whole
+            .split(['\n', '\r'])
+            .map(str::trim)
+            .filter(|line| !line.is_empty() && !line.starts_with('#'))
+            .collect();
+        let lacks_beginning =
+            whole.matches("END CERTIFICATE-").count() > whole.matches("BEGIN CERTIFICATE-").count();
+        Ok(PemFile { setting, path, text: lines.join("\n"), lacks_beginning })
     }
 
+    /// All certificates of the file. The parser skips what it does not recognise, which would leave a gap in a chain.
     fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Diagnostic> {
-        match CertificateDer::pem_slice_iter(&self.bytes).collect::<Result<Vec<_>, _>>() {
-            Ok(all) if all.is_empty() => {
-                Err(self.error("contains no certificate: use a PEM file with a line 'BEGIN CERTIFICATE'"))
+        let all = CertificateDer::pem_slice_iter(self.text.as_bytes()).collect::<Result<Vec<_>, _>>();
+        let has = |label: &str| self.text.contains(&format!("BEGIN {label}-"));
+        let why = match all {
+            _ if has("TRUSTED CERTIFICATE") || has("X509 CERTIFICATE") => {
+                "has a block 'TRUSTED CERTIFICATE' or 'X509 CERTIFICATE': convert it with 'openssl x509'"
             }
-            Ok(all) => Ok(all),
-            Err(_) => Err(self.error("is truncated or damaged: copy it again")),
-        }
+            _ if has("PKCS7") => "has a PKCS #7 block: convert it with 'openssl pkcs7 -print_certs'",
+            Ok(all) if all.len() < self.text.matches("BEGIN CERTIFICATE-").count() => {
+                "has other text on a line 'BEGIN CERTIFICATE': give that marker a line of its own"
+            }
+            Ok(all) if all.is_empty() => {
+                "contains no certificate: use a PEM file with a line 'BEGIN CERTIFICATE'"
+            }
+            Ok(all) if !self.lacks_beginning => return Ok(all),
+            _ => "is truncated or damaged: copy it again",
+        };
+        Err(self.error(why))
     }
 
     fn private_key(&self) -> Result<PrivateKeyDer<'static>, Diagnostic> {
-        PrivateKeyDer::from_pem_slice(&self.bytes).map_err(|_| {
-            self.error(if String::from_utf8_lossy(&self.bytes).contains("ENCRYPTED") {
+        PrivateKeyDer::from_pem_slice(self.text.as_bytes()).map_err(|_| {
+            self.error(if self.text.contains("ENCRYPTED") {
                 "has a passphrase: remove it with 'openssl pkey'"
             } else {
                 "contains no complete private key: use a PEM file in PKCS #8, PKCS #1 or SEC 1 format"

@@ -2,16 +2,21 @@
 
 use super::*;
 use crate::fs::files::tests::TempDir;
+use crate::net::tls::Trusted;
+use crate::net::tls_errors::{Peer, explain};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_lite::future::block_on;
 use futures_lite::io::AssertAsync;
 use proptest::prelude::*;
-use rustls::pki_types::{PrivateKeyDer, ServerName};
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, SignatureScheme, StreamOwned};
 use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use villein_agent::internal::config::diagnostic::Severity;
 
 /// Each party is a number, from which its name and its Ed25519 key follow.
 const AUTHORITY: u8 = 1;
@@ -20,6 +25,8 @@ const SERVER: u8 = 3;
 const RENEWED: u8 = 4;
 const CLIENT: u8 = 5;
 const EXPIRED: u8 = 6;
+/// Its certificate says that it is an authority, as those of `openssl req -x509` do.
+const SELF_SIGNED: u8 = 7;
 
 const ED25519: &[u8] = b"\x30\x05\x06\x03\x2b\x65\x70";
 
@@ -49,6 +56,7 @@ fn certificate(party: u8, issuer: u8) -> Vec<u8> {
     };
     let end = if party == EXPIRED { b"20010101000000Z" } else { b"29990101000000Z" };
     let alt_name = sequence(&[b"\x06\x03\x55\x1d\x11", &der(4, &[&sequence(&[b"\x82\x09localhost"])])]);
+    let is_authority = sequence(&[b"\x06\x03\x55\x1d\x13", &der(4, &[&sequence(&[b"\x01\x01\xff"])])]);
     let body = sequence(&[
         b"\xa0\x03\x02\x01\x02",
         &der(2, &[&[party]]),
@@ -57,7 +65,7 @@ fn certificate(party: u8, issuer: u8) -> Vec<u8> {
         &sequence(&[&der(0x18, &[b"20000101000000Z"]), &der(0x18, &[end])]),
         &name(party),
         signer(party).public_key().expect("it is known").as_ref(),
-        &der(0xa3, &[&sequence(&[&alt_name])]),
+        &der(0xa3, &[&sequence(&[&alt_name, if party == SELF_SIGNED { &is_authority } else { &[] }])]),
     ]);
 
     let issuer = signer(issuer).choose_scheme(&[SignatureScheme::ED25519]).expect("it is such a key");
@@ -201,6 +209,65 @@ fn check_of_a_bad_file_names_the_cause() {
         assert!(matches!(&found[..], [one] if one.reason.contains(expected)), "{expected}: {found:?}");
     }
     assert_eq!(check(&lab.files(&pair(SERVER, SERVER), Some(&[AUTHORITY]))), []);
+}
+
+#[test]
+fn chain_as_people_join_it_is_read_whole_or_refused_with_the_cause() {
+    let lab = Lab::new();
+    let (first, issuer) = (pair(SERVER, SERVER), armored("CERTIFICATE", &certificate(AUTHORITY, AUTHORITY)));
+    let indented: String = issuer.lines().flat_map(|line| ["  ", line, " \r\n"]).collect();
+    for (contents, expected) in [
+        (format!("\u{feff}{first}\u{feff}{issuer}"), Ok(2)),
+        (format!("{}{issuer}", first.trim_end()), Ok(2)),
+        (format!("{}\u{feff}{issuer}", first.trim_end()), Ok(2)),
+        (format!("{first}{indented}"), Ok(2)),
+        (format!("{first}# {issuer}"), Ok(1)),
+        (format!("{first}issuer: {issuer}"), Err("has other text on a line")),
+        (format!("{first}{}", &issuer[40..]), Err("is truncated")),
+        (format!("{first}{}", issuer.replace("CERT", "TRUSTED CERT")), Err("convert it with 'openssl x509'")),
+    ] {
+        match (pem::pair(&lab.files(&contents, None)), expected) {
+            (Ok(pair), Ok(length)) => assert_eq!(pair.cert.len(), length, "{contents}"),
+            (Err(error), Err(cause)) => assert!(error.reason.contains(cause), "{error:?}"),
+            (result, _) => panic!("{contents}: {result:?}"),
+        }
+    }
+}
+
+#[test]
+fn self_signed_server_passes_only_if_it_is_trusted_and_has_its_name_and_dates() {
+    let own = CertificateDer::from(certificate(SELF_SIGNED, SELF_SIGNED));
+    let (in_2033, in_1990, in_3000) = (2_000_000_000, 640_000_000, 32_600_000_000);
+    for (trusted, name, time, expected) in [
+        (SELF_SIGNED, "localhost", in_2033, ""),
+        (AUTHORITY, "localhost", in_2033, "does not trust it"),
+        (SELF_SIGNED, "example.com", in_2033, "is not valid for example.com"),
+        (SELF_SIGNED, "localhost", in_1990, "is not valid yet"),
+        (SELF_SIGNED, "localhost", in_3000, "has expired"),
+    ] {
+        let verifier = Trusted::new(vec![certificate(trusted, trusted).into()]);
+        let (name, now) =
+            (name.try_into().expect("it is a name"), UnixTime::since_unix_epoch(Duration::from_secs(time)));
+        let refusal = verifier.verify_server_cert(&own, &[], &name, &[], now).err();
+        let why = refusal.map(|error| explain(&error, Peer::Server)).unwrap_or_default();
+        assert!(why.contains(expected) && why.is_empty() == expected.is_empty(), "{why}");
+    }
+}
+
+#[test]
+fn removing_the_last_authority_admits_nobody() {
+    let lab = Lab::new();
+    lab.load(&pair(SERVER, SERVER), Some(&[AUTHORITY]));
+    let mut open = lab.connect(Some(AUTHORITY)).expect("it is admitted");
+
+    let found = check(&lab.files(&pair(SERVER, SERVER), Some(&[])));
+    assert!(
+        matches!(&found[..], [one] if one.severity == Severity::Warning),
+        "an error stops the reload: {found:?}"
+    );
+    assert!(matches!(lab.load(&pair(SERVER, SERVER), Some(&[])), TlsOutcome::Unavailable(_)));
+    assert!(block_on(open.admission.confirm()).is_err());
+    assert!(lab.connect(Some(AUTHORITY)).is_err());
 }
 
 #[test]

@@ -83,7 +83,8 @@ fn instance_targets_pass_mutated_seeds() {
 fn parser_targets_pass_mutated_seeds() {
     let seeds = seeds(&root().join("crates")).expect("the golden bytes are there");
     for (name, run) in targets().filter(|(name, _)| {
-        ["compose", "filters", "grpc", "hcl", "mounts", "netlink", "signatures"].contains(name)
+        ["compose", "encrypted_values", "filters", "grpc", "hcl", "mounts", "netlink", "signatures"]
+            .contains(name)
     }) {
         let inputs: Vec<&Vec<u8>> =
             seeds.iter().filter(|(target, _)| *target == name).map(|(_, bytes)| bytes).collect();

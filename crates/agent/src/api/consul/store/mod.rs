@@ -19,6 +19,7 @@ use crate::cx::Cx;
 use crate::cx::request::KvAsk;
 use crate::io::conn::{CATALOG_PEER, is_on_socket};
 use crate::model::account::Account;
+use crate::model::encryption::Mode;
 use crate::model::kv::{describe, session_id};
 use crate::ops::View;
 use std::net::SocketAddr;
@@ -30,8 +31,8 @@ const PARAMETERS: [&str; 9] =
 
 const NO_GRANT: &str = "keys and sessions need an entry of kv_tokens, or rpc_auth, as the Consul token; \
                         an entry with \"loopback\": true admits local programs without one, but no browser";
-const UNCOVERED_ON_LOOPBACK: &str =
-    "no entry of kv_tokens with \"loopback\": true allows that: see their prefix and access";
+const UNCOVERED_ON_LOOPBACK: &str = "no entry of kv_tokens with \"loopback\": true allows that: see their prefix and access, \
+     and name an encrypted prefix in an entry of its own";
 
 /// A request that waits for the store.
 #[derive(Debug)]
@@ -130,7 +131,9 @@ pub(super) fn next(
         reshape = reshape.or_else(|| narrow::to_grant(&mut read.query, &grant).map(Reshape::List));
     }
     let account = access::account(request, peer, cx.settings);
-    let mut ask = KvAsk::new(asked, account, || author(account, peer, cx));
+    let encryption = (&*cx.settings.dynamic.encrypted_prefixes, Mode::Usual);
+    let mut ask = KvAsk::of_client(asked, encryption, account, || author(account, peer, cx))
+        .map_err(|refusal| responses::unwritable(&refusal))?;
     ask.is_hidden = is_hidden;
     Ok(Next::Store(ask, Call { form, grant, reshape, is_pretty, has_body: request.wants_body(), blocks }))
 }

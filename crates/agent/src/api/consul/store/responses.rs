@@ -3,10 +3,12 @@
 use super::{Call, Form, Reshape};
 use crate::api::access::Grant;
 use crate::api::consul::json::encode;
-use crate::api::consul::{refuse, with_index};
+use crate::api::consul::{refuse, with_index_and_leader};
 use crate::api::http::response::{JSON, Response};
 use crate::api::http::transfer::{List, Transfer};
+use crate::cx::request::KvFailure;
 use crate::limits::HTTP_PIECE_BYTES;
+use crate::model::encryption::{Fault, KeyFault};
 use crate::model::kv::{describe, session_text};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Serialize, Serializer};
@@ -14,9 +16,7 @@ use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::sync::Arc;
 use villein_core::gotext::quote;
-use villein_core::internal::store::kv::{
-    Conflict, Entry, Error, Found, Item, Limit, Op, Outcome, Session, Verb,
-};
+use villein_core::internal::store::kv::{Conflict, Entry, Error, Found, Item, Limit, Op, Session, Verb};
 use villein_core::text::Text;
 use villein_sorted::internal::SortedMap;
 
@@ -35,7 +35,15 @@ struct Pair<'a> {
 }
 
 impl Call {
-    pub(in crate::api::consul) fn response(&self, outcome: &Outcome) -> Transfer {
+    pub(in crate::api::consul) fn shows_value(&self, key: &[u8]) -> bool {
+        !matches!(self.form, Form::Names | Form::AllNames) && self.grant.covers(key, false)
+    }
+
+    pub(in crate::api::consul) fn response(
+        &self,
+        outcome: &Result<Arc<Found>, KvFailure>,
+        has_leader: bool,
+    ) -> Transfer {
         match *outcome {
             Ok(ref found) => {
                 let reshaped = self.reshape.as_ref().map(|reshape| match reshape {
@@ -43,10 +51,10 @@ impl Call {
                     Reshape::Choose(spellings) => Arc::new(spellings.choose(found)),
                 });
                 let mut transfer = self.success(reshaped.as_ref().unwrap_or(found));
-                transfer.response = with_index(transfer.response, found.index);
+                transfer.response = with_index_and_leader(transfer.response, found.index, has_leader);
                 transfer
             }
-            Err(error @ Error::Conflict(at, conflict)) => match &self.form {
+            Err(KvFailure::Store(error @ Error::Conflict(at, conflict))) => match &self.form {
                 Form::Transaction(ops) => {
                     let what = ops
                         .get(usize::from(at))
@@ -57,7 +65,11 @@ impl Call {
                 _ if conflict == Conflict::NoSession => failure(error).into(),
                 _ => self.json(&false).into(),
             },
-            Err(error) => failure(error).into(),
+            Err(KvFailure::Store(error)) => failure(error).into(),
+            Err(KvFailure::Unreadable { ref fault, has_written }) => {
+                let status = if fault.fault == Fault::NoKey && !has_written { 403 } else { 500 };
+                refuse(status, &fault.read_error(has_written)).into()
+            }
         }
     }
 
@@ -160,6 +172,15 @@ fn failed_op(op: &Op, conflict: Conflict) -> String {
         (_, Conflict::Exists) => format!("key {key} exists"),
         _ => format!("key {key} doesn't exist"),
     }
+}
+
+pub(super) fn unwritable(refusal: &KeyFault) -> Response {
+    let status = match refusal.fault {
+        Fault::NoKey | Fault::NoEncryptingKey => 403,
+        Fault::TooLarge => 413,
+        _ => 400,
+    };
+    refuse(status, &refusal.write_error())
 }
 
 pub(super) fn failure(error: Error) -> Response {

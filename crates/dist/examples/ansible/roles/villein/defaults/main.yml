@@ -22,6 +22,11 @@ villein_authorized_keys: null
 # To turn signatures off again, empty that list and set this to false.
 villein_require_signature: true
 
+# The settings encrypted_prefixes, for all hosts, and kv_keys, only for the hosts that need those values.
+# Keep the keys in a variables file that ansible-vault encrypts. A change reloads the agent.
+villein_encrypted_prefixes: []
+villein_kv_keys: []
+
 # Runs the agent unprivileged and sandboxed, with the package's hardening.conf. A change restarts the agent.
 villein_hardening: false
 # Further lines for its [Service] section, such as ReadWritePaths=/srv/www.

@@ -49,8 +49,10 @@
 - name: Write this host's settings
   vars:
     signing: "{{ {} if villein_authorized_keys is none else villein_signing_settings }}"
+    # In one file, so that a host never has the prefix without its keys. Earlier releases do not know these settings.
+    encryption: "{{ villein_encryption_settings if villein_encrypted_prefixes or villein_kv_keys else {} }}"
   ansible.builtin.copy:
-    content: "{{ villein_reloadable | combine(signing, recursive=true) | to_nice_json }}"
+    content: "{{ villein_reloadable | combine(signing, encryption, recursive=true) | to_nice_json }}"
     dest: /etc/villein/host.json
     mode: "0600"
     validate: villein validate /etc/villein/agent.json /etc/villein/cluster.json %s

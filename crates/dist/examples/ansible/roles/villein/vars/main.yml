@@ -20,3 +20,7 @@ villein_signing_settings:
   exec:
     authorized_keys: "{{ villein_authorized_keys }}"
     require_signature: "{{ villein_require_signature | bool }}"
+
+villein_encryption_settings:
+  encrypted_prefixes: "{{ villein_encrypted_prefixes }}"
+  kv_keys: "{{ villein_kv_keys }}"

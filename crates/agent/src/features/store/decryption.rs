@@ -1,0 +1,116 @@
+//! Decrypts the results of clients, and remembers the values that did not verify until they are repaired.
+//!
+//! No client need read such a key again, and another host may repair it. So this part reads it again by itself. It also reads
+//! each prefix after a reload, because a wrong or removed key must be noticed while the operator still has the right one.
+
+use crate::cx::Cx;
+use crate::cx::request::KvAsk;
+use crate::limits::{UNVERIFIED_KEYS, UNVERIFIED_RECHECK};
+use crate::model::account::Account;
+use crate::model::encryption::{Decrypted, EncryptedPrefixes, Expected, Fault, KeyFault};
+use std::sync::{Arc, Weak};
+use villein_core::internal::store::kv::{Found, Op, Query, Read, Request, Scope, Verb};
+use villein_core::text::Text;
+use villein_core::time::Instant;
+use villein_sorted::internal::SortedMap;
+
+#[derive(Debug, Default)]
+pub(super) struct Decryption {
+    last: Option<Shared>,
+    pub(super) unverified: SortedMap<Text, Fault>,
+    recheck_at: Option<Instant>,
+    /// The keys of the recheck that is under way. It is empty while a whole prefix is read.
+    rechecking: Vec<Text>,
+    /// The prefixes that have not been read since the last reload.
+    unread: Vec<Text>,
+}
+
+/// A result and its decrypted form. All watchers of a scope get the same result, so it is decrypted and held only once.
+#[derive(Debug)]
+struct Shared {
+    stored: Weak<Found>,
+    plain: Weak<Found>,
+    faults: Arc<[KeyFault]>,
+}
+
+impl Decryption {
+    pub(super) fn decrypt(&mut self, found: &Arc<Found>, expected: Expected, cx: &Cx<'_>) -> Decrypted {
+        let prefixes = &cx.settings.dynamic.encrypted_prefixes;
+        if let Some(last) = self.last.as_ref().filter(|last| last.stored.as_ptr() == Arc::as_ptr(found))
+            && let Some(found) = last.plain.upgrade()
+        {
+            return Decrypted { found, faults: last.faults.clone() };
+        }
+
+        let result = expected.decrypt(found, prefixes);
+        let faults = result.faults.clone();
+        self.last =
+            Some(Shared { stored: Arc::downgrade(found), plain: Arc::downgrade(&result.found), faults });
+        result
+    }
+
+    /// Takes the faults of a client's result.
+    pub(super) fn note(&mut self, faults: &[KeyFault], now: Instant) {
+        // Most hosts lack the key on purpose.
+        for KeyFault { key, fault } in faults.iter().filter(|one| one.fault != Fault::NoKey) {
+            if self.unverified.len() < UNVERIFIED_KEYS {
+                self.unverified.insert(key.clone(), fault.clone());
+            }
+        }
+        if !self.unverified.is_empty() && self.rechecking.is_empty() {
+            self.recheck_at.get_or_insert(now + UNVERIFIED_RECHECK);
+        }
+    }
+
+    /// A write of this host or a reload may have repaired the values.
+    pub(super) fn hurry(&mut self, now: Instant) {
+        self.last = None;
+        self.recheck_at = self.recheck_at.map(|_| now);
+    }
+
+    pub(super) fn read_prefixes(&mut self, prefixes: &EncryptedPrefixes, now: Instant) {
+        let with_keys = prefixes.0.iter().filter(|prefix| !prefix.keys.is_empty());
+        self.unread = with_keys.map(|prefix| prefix.name.clone()).collect();
+        if !self.unread.is_empty() {
+            self.recheck_at = Some(now);
+        }
+    }
+
+    pub(super) fn take_due_recheck(&mut self, now: Instant) -> Option<KvAsk> {
+        self.recheck_at.take_if(|at| *at <= now)?;
+        self.rechecking.clear();
+        let request = if let Some(prefix) = self.unread.pop() {
+            Request::Read(Read { query: Query::Get(Scope::Tree(prefix)), is_stale: false }, None)
+        } else if self.unverified.is_empty() {
+            return None;
+        } else {
+            self.rechecking.extend(self.unverified.keys().cloned());
+            let ops = self.rechecking.iter().map(|key| Op::new(Verb::GetOrEmpty, key.clone())).collect();
+            Request::transaction(ops, false)
+        };
+
+        Some(KvAsk {
+            request,
+            account: Account::Templates,
+            author: String::new(),
+            is_hidden: false,
+            wants_ciphertext: false,
+        })
+    }
+
+    /// `faults` is `None` if the read has failed.
+    pub(super) fn on_rechecked(&mut self, faults: Option<&[KeyFault]>, now: Instant) {
+        let rechecked = std::mem::take(&mut self.rechecking);
+        if faults.is_some() {
+            self.unverified.retain(|key, _| !rechecked.contains(key));
+        }
+        self.note(faults.unwrap_or_default(), now);
+        if rechecked.is_empty() || !self.unread.is_empty() {
+            self.recheck_at = Some(now);
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.recheck_at
+    }
+}

@@ -1,0 +1,47 @@
+//! The problems of encrypted prefixes on this host.
+
+use crate::cx::Cx;
+use crate::limits::UNVERIFIED_KEYS;
+use crate::model::encryption::Fault;
+use crate::model::problem::{Code, Problem};
+use crate::model::remedy::{self, argument};
+use crate::ops::View;
+use crate::text::escape;
+use villein_core::text::Text;
+use villein_sorted::internal::SortedMap;
+
+pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
+    let mut by_key: SortedMap<&Text, Problem> = SortedMap::new();
+    for (key, fault) in view.features.store.report().unverified {
+        by_key.insert(key, unreadable(key, fault, "its clients get an error"));
+    }
+    for (found, path, file) in view.features.files.report().unverified() {
+        let effect = if file.is_held_as_unverified() { "is not updated" } else { "ignores this change" };
+        by_key.insert(&found.key, unreadable(&found.key, &found.fault, &format!("{path} {effect}")));
+    }
+
+    // Without a key, the setting has no effect on this host.
+    let prefixes = cx.settings.dynamic.encrypted_prefixes.0.iter();
+    let converting =
+        prefixes.filter(|prefix| prefix.accepts_plain && !prefix.keys.is_empty()).map(|prefix| {
+            let what = "accepts plain values, which any member can read and forge";
+            Problem::new(
+                Code::PlainValuesAccepted,
+                what,
+                remedy::unfinished_conversion(argument(&prefix.name)),
+            )
+            .of(format!("prefix {}", escape::line(&prefix.name)))
+        });
+    by_key.into_values().take(UNVERIFIED_KEYS).chain(converting).collect()
+}
+
+fn unreadable(key: &Text, fault: &Fault, effect: &str) -> Problem {
+    let remedy = match fault {
+        Fault::NoKey => remedy::missing_value_key(),
+        Fault::UnknownKey(_) => remedy::unknown_value_key(argument(key)),
+        _ => remedy::unverified_value(argument(key)),
+    };
+    Problem::new(Code::ValueUnverified, &format!("cannot be used, so {effect}"), remedy)
+        .of(format!("key {}", escape::line(key)))
+        .because(&fault.to_string())
+}
