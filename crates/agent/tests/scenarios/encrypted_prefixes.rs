@@ -37,7 +37,8 @@ fn reload_holder(cluster: &mut Cluster, name: &str, value: Value) {
         ("n2".into(), "/s".into(), KEY.into());
     config.as_object_mut().expect("it is one").remove("/t");
     reload_host(cluster, HOLDER, &config);
-    cluster.pass(seconds(4));
+    // An earlier status is reused for some seconds.
+    cluster.pass(seconds(6));
 }
 
 fn site() -> Cluster {

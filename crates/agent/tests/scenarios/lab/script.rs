@@ -272,6 +272,7 @@ impl Machine {
             Action::CheckWritable(_)
             | Action::LoadTls(_)
             | Action::Preflight(_)
+            | Action::FindExposed(_)
             | Action::UnixRequest { .. }
             | Action::UnixClose(_) => {}
             _ => unreachable!("no test answers {action:?}"),
