@@ -179,6 +179,7 @@ pub fn archive(contents: &Contents, dir: &Path, file: &Path, epoch: Epoch) -> Re
     tree.put("hardening.conf", snippet("hardening.conf")?, 0o644)?;
     package::put_examples(&tree, "")?;
     tree.put("hold-address", snippet("hold-address")?, 0o755)?;
+    package::put_cloud_address(&tree, "")?;
     tree.put("villein.init", snippet("villein.init")?, 0o755)?;
     tree.put("villein.logrotate", snippet("villein.logrotate")?, 0o644)?;
     tree.put("firewalld.xml", snippet("firewalld.xml")?, 0o644)?;

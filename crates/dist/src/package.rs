@@ -46,6 +46,7 @@ pub(crate) fn fill(contents: &Contents, tree: &Tree, zsh_dir: &str) -> Result<()
     tree.put("usr/lib/systemd/system/villein.service", &contents.unit, 0o644)?;
     tree.put("usr/lib/systemd/system/villein-drain.service", snippet("villein-drain.service")?, 0o644)?;
     tree.put("usr/lib/villein/hold-address", snippet("hold-address")?, 0o755)?;
+    put_cloud_address(tree, "usr/lib/villein/")?;
     tree.put("usr/lib/firewalld/services/villein.xml", snippet("firewalld.xml")?, 0o644)?;
     tree.put("etc/ufw/applications.d/villein", snippet("ufw.ini")?, 0o644)?;
     for (name, text) in &contents.completions {
@@ -96,6 +97,16 @@ pub(crate) fn put_examples(tree: &Tree, prefix: &str) -> Result<(), String> {
         // Decided by content, because the modes in a checkout depend on how it was created.
         let mode = if content.starts_with(b"#!") { 0o755 } else { 0o644 };
         tree.put(&format!("{prefix}examples/{name}"), content, mode)?;
+    }
+    Ok(())
+}
+
+/// The script finds its providers beside itself.
+pub(crate) fn put_cloud_address(tree: &Tree, prefix: &str) -> Result<(), String> {
+    let directory = home().join("cloud");
+    for name in tools::files_below(&directory)? {
+        let mode = if name == "cloud-address" { 0o755 } else { 0o644 };
+        tree.put(&format!("{prefix}{name}"), tools::read(&directory.join(&name))?, mode)?;
     }
     Ok(())
 }

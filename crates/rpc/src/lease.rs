@@ -106,7 +106,7 @@ records! {
         pub lock: u64 = "Lock",
         /// Ability of the guard.
         pub state: Ability = "State",
-        /// The reason, which names what fails; empty for [`Ability::Able`].
+        /// The reason, which names what fails; with [`Ability::Able`] it is empty, or says how the command of a lock has ended.
         pub why: Text = "Why",
     }
 

@@ -393,6 +393,11 @@ impl Guards {
 impl Duties {
     /// Takes note of what a guard says of itself.
     pub(super) fn on_state(&mut self, client: RequestId, reported: LockState, cx: &mut Cx<'_>) {
+        // The outcome of a lock's command comes as a reason for no change of state, which earlier agents ignore.
+        if reported.duty == 0 && reported.state == Ability::Able && !reported.why.is_empty() {
+            let [name, outcome] = [&reported.name, &reported.why].map(|text| escape::line(text));
+            return cx.log(Level::Info, "agent", &format!("the command of lock {name} {outcome}"));
+        }
         if reported.duty != 0 {
             self.supervisor.on_guard_request(
                 client,

@@ -174,6 +174,7 @@ pub(crate) enum Repair {
     HostInService,
     InstanceHealthy,
     ServiceAvailable,
+    JobSucceeded,
     DutyHasLeader,
     DutyHasStandby,
     QuorumAvailable,

@@ -184,6 +184,9 @@ problems! {
         /// A generated file [needs a service that no host offers](templates.md#services-that-no-host-offers).
         ServiceMissing = "service-missing": Critical, UNAVAILABLE, Service, [unknown_service],
             scope: Cluster, maintenance: OfInstances, repair: Repair::ServiceAvailable;
+        /// A [scheduled job](../guides/cron-jobs.md#report-a-job-that-has-failed-or-not-run) has failed or not run: its check passes on no host.
+        JobOverdue = "job-overdue": Warning, SERVICE, Service, [overdue_job],
+            scope: Cluster, causes: NO_KEYS.split_at(4).0, maintenance: OfVoters, repair: Repair::JobSucceeded, has_own_alert: true;
         /// Hosts spell the name of one service with different capitals.
         ServiceSpellings = "service-spellings": Info, SETTINGS, Instance, [spellings];
         /// The services of a host do not fit into its tags.

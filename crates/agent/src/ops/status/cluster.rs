@@ -37,6 +37,7 @@ pub(super) fn assess<'a>(
     }
     services.take_reported(&mut problems);
     problems.retain(|placed| !services.is_of_drained(placed, cx));
+    super::jobs::merge(&mut problems, cx);
 
     let of_cluster = services
         .problems()

@@ -26,6 +26,7 @@ mod explanation;
 mod files;
 pub(crate) mod history;
 pub(crate) mod instances;
+mod jobs;
 mod json;
 mod keyless;
 mod lines;

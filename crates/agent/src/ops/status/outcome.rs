@@ -78,6 +78,7 @@ impl Assessment<'_> {
             Repair::ServiceAvailable => {
                 Some(repaired_if(self.services.get(&problem.name).is_some_and(Service::is_available)))
             }
+            Repair::JobSucceeded => Some(repaired_if(super::jobs::has_succeeded(&problem.name, cx))),
             Repair::SiteAnswers => match self.sites.is_up(&problem.name, host) {
                 Some(is_up) => is_up.then_some(End::Repaired),
                 None => Some(End::Unobservable),

@@ -257,7 +257,7 @@ impl Guard {
         self.read_front();
         loop {
             match self.children.reap() {
-                Reaped::Job(job, status) => self.drive(Input::Ended(job, status)),
+                Reaped::Job(job, status) => self.on_exited(job, status),
                 Reaped::Other => {}
                 Reaped::Alone if self.machine.state().is_busy() && self.pending.is_empty() => {
                     self.drive(Input::Alone);
@@ -267,6 +267,14 @@ impl Guard {
         }
         self.drive_at(heard, Input::Time);
         self.seek_agent();
+    }
+
+    fn on_exited(&mut self, job: Job, status: u8) {
+        // The output of a cron job often goes nowhere.
+        if job == Job::Main && self.spec.duty == 0 {
+            self.report_state(Ability::Able, &format!("exited with status {status}"));
+        }
+        self.drive(Input::Ended(job, status));
     }
 
     fn read_agent(&mut self) {

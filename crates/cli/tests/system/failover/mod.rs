@@ -2,6 +2,8 @@
 
 mod address_groups;
 mod agent_restarts;
+mod cloud_address;
+mod cron_jobs;
 mod duty_checks;
 mod duty_traffic;
 mod floating_address;
