@@ -165,7 +165,7 @@ fn force_leave_directly_after_the_last_answer_removes_the_voter() {
     let mut cluster = hosts(3);
     kill(&mut cluster, 2);
 
-    perform(&mut cluster, 0, &Request::ForceLeave(ForceLeave { node: "n3".into(), prune: true }));
+    perform(&mut cluster, 0, &Request::ForceLeave(ForceLeave { node: "n3".into(), prune: false }));
     cluster.pass(seconds(20));
     assert_eq!(seats(&mut cluster, 0), "n1 (n2)");
 }
