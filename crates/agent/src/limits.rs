@@ -352,6 +352,18 @@ pub const HEALTH_PUBLISH_RETRY: Duration = Duration::from_secs(10);
 /// Longest pause between two runs of a check while somebody waits for its success, or a stored success is in doubt.
 pub const CHECK_AWAITED: Duration = Duration::from_secs(1);
 
+/// Checks whose first runs begin together. A host with a few checks is then in service as early as possible.
+pub const CHECK_FIRST_BURST: usize = 4;
+
+/// Pause between the first runs of further checks.
+pub const CHECK_FIRST_GAP: Duration = Duration::from_millis(250);
+
+/// Time within which all first runs begin, however many there are.
+pub const CHECK_FIRST_RUNS: Duration = Duration::from_secs(4);
+
+/// The phases of checks are multiples of this, so that hundreds of checks share their wake-ups.
+pub const CHECK_PHASE_STEP: Duration = Duration::from_millis(20);
+
 /// A check flaps if it has begun to fail so often within so many runs, which is five minutes at the default interval.
 /// Two restarts of a service in a row stay below that.
 pub(crate) const CHECK_FLAPPING: (u32, u32) = (3, 30);

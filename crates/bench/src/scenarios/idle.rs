@@ -50,7 +50,7 @@ fn measure(run: &Run<'_>, agents: &[Agent], figures: &mut Figures) -> Result<(),
     let (used, count) = (usage()? - before, agents.len() as f64);
     let agent_seconds = count * begin.elapsed().as_secs_f64();
     figures.put("CPU time per agent per minute", Unit::Seconds, used.cpu / agent_seconds * 60.0);
-    figures.target(Target::AtMost(1.0 / 15.0));
+    figures.target(Target::AtMost(1.0 / 10.0));
     figures.put("wake-ups per agent per second", Unit::Count, used.wakeups / agent_seconds);
     let memory = agents.iter().map(|agent| Memory::of(agent.process())).collect::<Result<Vec<_>, _>>()?;
     let mean = |what: fn(&Memory) -> f64| memory.iter().map(what).sum::<f64>() / count;

@@ -7,6 +7,7 @@
 use super::listeners::Listeners;
 use super::probe::{Run, is_http_path};
 use super::retries::Retries;
+use super::spread::Slot;
 use crate::config::entry::check::{CheckRule, CheckTarget, Method};
 use crate::config::entry::service::ReportedState;
 use crate::cx::Cx;
@@ -30,6 +31,10 @@ pub(super) struct Check {
     pub(super) rule: CheckRule,
     /// Time of the next regular run.
     next: Instant,
+    /// Set once the host has several checks.
+    pub(super) slot: Option<Slot>,
+    /// Whether its first run since its creation or a reset has got a time.
+    is_placed: bool,
     retries: Retries,
     running: Option<Run>,
     /// When the latest run began, if it was an extra one.
@@ -105,6 +110,8 @@ impl Check {
         Check {
             rule,
             next: now,
+            slot: None,
+            is_placed: false,
             retries: Retries::NEW,
             running: None,
             retried_at: None,
@@ -247,6 +254,20 @@ impl Check {
         !self.is_held && !self.awaits_docker() && self.rule.method.runs()
     }
 
+    /// The check of a listening port only asks the kernel, and all such checks share one query.
+    pub(super) fn may_load_a_server(&self) -> bool {
+        self.may_start() && !matches!(self.rule.method, Method::Listens(_))
+    }
+
+    pub(super) fn needs_place(&self) -> bool {
+        !self.is_placed && self.may_load_a_server()
+    }
+
+    /// Has its first run begin no earlier than this.
+    pub(super) fn place(&mut self, first_run: Instant) {
+        (self.is_placed, self.next) = (true, self.next.max(first_run));
+    }
+
     /// Whether it is new or has changed, and has not ended a run since.
     pub(super) fn awaits_first_result(&self) -> bool {
         self.may_start() && !self.rule.warms_up && self.successes == 0 && self.failures == 0
@@ -287,7 +308,7 @@ impl Check {
 
     fn forget_runs(&mut self, now: Instant) {
         (self.has_succeeded, self.failures, self.successes, self.onsets, self.next) = (false, 0, 0, 0, now);
-        self.retries = Retries::NEW;
+        (self.retries, self.is_placed) = (Retries::NEW, false);
     }
 
     /// Whether the check often begins to fail, even if it never fails long enough to count as failing.
@@ -308,7 +329,9 @@ impl Check {
         let was_running = self.running.is_some();
         let timeout = self.running.as_mut().and_then(|running| running.on_tick(cx));
         let has_changed = timeout.is_some_and(|result| self.end(result, cx));
-        if is_awaited && self.running.is_none() && (self.is_pending || self.is_failing) {
+        // A first run keeps its place among the others.
+        let has_run = self.successes > 0 || self.failures > 0;
+        if is_awaited && has_run && self.running.is_none() && (self.is_pending || self.is_failing) {
             self.next = self.next.min(cx.clock.now + CHECK_AWAITED);
         }
         if may_run && self.may_start() && !was_running && self.retries.next_run(self.next) <= cx.clock.now {
@@ -422,6 +445,9 @@ impl Check {
             // Several required successes show that a service is stable only if they are an interval apart.
             if let Some(started) = self.retried_at {
                 self.next = started + self.interval(now);
+            }
+            if let Some(slot) = self.slot.filter(|_| !self.is_failing && !self.is_pending) {
+                self.next = self.next.min(slot.next(self.interval(now), now));
             }
         } else {
             self.retries.on_failure(self.rule.every, now);

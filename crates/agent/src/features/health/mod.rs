@@ -19,6 +19,7 @@ mod report;
 mod retries;
 mod saved;
 mod services;
+mod spread;
 mod timer;
 mod trial;
 
@@ -446,6 +447,10 @@ impl Health {
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
         self.abandoned.retain_mut(|command| command.on_tick(cx).is_none());
         let mut has_changed = self.expire_drains(cx);
+        if self.is_running && self.all_checks().any(|check| check.needs_place()) {
+            spread::place(self.all_checks(), cx.clock.now);
+        }
+
         let (may_run, is_awaited) = (self.is_running, self.is_awaited);
         let mut places = self.free_places();
         for check in self.checks.0.iter_mut().chain(self.services.checks_mut()) {

@@ -9,11 +9,12 @@ use crate::cx::effect::Effect;
 use crate::cx::request::Response;
 use crate::cx::testing::{CLIENT, TestCx, config};
 use crate::internal::io::{Action, all_actions};
-use crate::io::ChildStatus;
+use crate::io::{ChildStatus, Outbox};
 use crate::model::drain::{Drain, INSTANCE_MARK};
 use crate::model::out_of_service::Reason;
 use crate::model::service::State;
 use crate::model::tags::UNAVAILABLE_TAG;
+use std::collections::VecDeque;
 use villein_core::snapshot::Restored;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::internal::Register;
@@ -73,6 +74,37 @@ fn third_consecutive_failure_takes_the_host_out_of_service() {
     run_check(&mut health, 1, &mut test);
     assert!(matches!(outcome(&health), CheckOutcome::Failing { since, .. } if *since == third));
     assert_eq!(health.report().unavailable().collect::<Vec<_>>(), [Reason::CheckFails("disk")]);
+}
+
+#[test]
+fn checks_of_one_slow_server_never_wait_for_long() {
+    const WORK: Duration = Duration::from_millis(250);
+    let check = |number| CheckSpec {
+        name: Some(format!("site{number}").into()),
+        command: Some("true".into()),
+        ..CheckSpec::default()
+    };
+    let (mut health, mut test) = start(Config { checks: (0..16).map(check).collect(), ..config() }, "");
+
+    // The server has one worker. Each request is queued with the time of its response.
+    let (mut queue, mut runs) = (VecDeque::new(), 0);
+    while test.clock.now < Instant::ORIGIN + EVERY * 10 {
+        let now = test.clock.now;
+        test.out = Outbox::new();
+        health.handle(Input::Tick, &mut test.cx());
+        for (id, _) in test.spawned() {
+            let done = queue.back().map_or(now, |(_, busy_until)| now.max(*busy_until)) + WORK;
+            let most = if now < Instant::ORIGIN + EVERY * 2 { WORK * 7 } else { WORK };
+            assert!(done.since(now) <= most, "run {runs} takes {:?}", done.since(now));
+            queue.push_back((id, done));
+            runs += 1;
+        }
+        if let Some((id, _)) = queue.pop_front_if(|(_, done)| *done <= now) {
+            health.handle(Input::Child(id, &ChildStatus::Exited(0), b""), &mut test.cx());
+        }
+        test.advance(Duration::from_millis(10));
+    }
+    assert!((160..=176).contains(&runs) && health.report().is_in_service(), "{runs}");
 }
 
 #[test]

@@ -1,0 +1,69 @@
+//! Keeps the checks of a host apart. Several may ask one server, where they would queue and time out because of each other.
+//!
+//! Each check has a phase of its own within its interval. Invariants: a check reaches its phase by running early, never late.
+//! Only a first run is ever delayed, by less than [`CHECK_FIRST_RUNS`].
+
+use super::check::Check;
+use crate::limits::{CHECK_FIRST_BURST, CHECK_FIRST_GAP, CHECK_FIRST_RUNS, CHECK_PHASE_STEP};
+use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedSet;
+
+/// The place of a check among those of its host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Slot(u32);
+
+impl Slot {
+    /// The first time after `now` that has its phase.
+    pub(super) fn next(self, interval: Duration, now: Instant) -> Instant {
+        // The multiples of the golden ratio are spread evenly however many there are, so a new check moves no other one.
+        const GOLDEN: u32 = 0x9e37_79b9;
+
+        let (interval, step) = (interval.as_nanos(), CHECK_PHASE_STEP.as_nanos());
+        let phase = ((u128::from(self.0.wrapping_mul(GOLDEN)) * interval) >> u32::BITS) / step * step;
+        let elapsed = (u128::from(now.as_nanos()) + interval - phase) % interval;
+        now + Duration::from_nanos(u64::try_from(interval - elapsed).unwrap_or(u64::MAX))
+    }
+}
+
+/// Schedules the first runs of new and reset checks, and gives each a slot. A lone check needs none.
+pub(super) fn place<'a>(checks: impl Iterator<Item = &'a mut Check>, now: Instant) {
+    let mut checks: Vec<_> = checks.filter(|check| check.may_load_a_server()).collect();
+
+    if checks.len() > 1 {
+        let taken: SortedSet<Slot> = checks.iter().filter_map(|check| check.slot).collect();
+        let mut free = (0..=u32::MAX).map(Slot).filter(|slot| !taken.contains(slot));
+        for check in checks.iter_mut().filter(|check| check.slot.is_none()) {
+            check.slot = free.next();
+        }
+    }
+
+    checks.retain(|check| check.needs_place());
+    let gap = CHECK_FIRST_GAP.min(CHECK_FIRST_RUNS / checks.len().max(1) as u32);
+    for (at, check) in checks.into_iter().enumerate() {
+        check.place(now + gap * (at + 1).saturating_sub(CHECK_FIRST_BURST) as u32);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn phase_comes_within_one_interval_and_then_stays(slot: u32, millis in 100..100_000_u64, now in 0..1_u64 << 55) {
+            let (slot, interval, now) = (Slot(slot), Duration::from_millis(millis), Instant::from_nanos(now));
+            let next = slot.next(interval, now);
+            prop_assert!(now < next && next <= now + interval);
+            prop_assert_eq!(slot.next(interval, next), next + interval);
+        }
+
+        #[test]
+        fn any_number_of_slots_is_spread_over_the_interval(count in 2..200_u32) {
+            let interval = Duration::from_secs(300);
+            let mut times: Vec<_> = (0..count).map(|slot| Slot(slot).next(interval, Instant::ORIGIN)).collect();
+            times.sort_unstable();
+            prop_assert!(times.windows(2).all(|pair| pair[1].since(pair[0]) >= interval / count / 3));
+        }
+    }
+}
