@@ -35,7 +35,7 @@ mod values;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::lists::recorded_lists;
-    pub use crate::reads::{Names, Reads};
+    pub use crate::reads::{Names, Reads, recorded_variables};
     pub use crate::values::{FUNCTIONS, Lookup, Values, cleaned, reads_values};
 }
 

@@ -1,11 +1,14 @@
-//! Records which [`lists`](crate::lists()) a template reads. Its text does not tell, because it may compute their names.
+//! Records which [`lists`](crate::lists()) and variables a template reads. Its text does not tell, because it may compute the
+//! names of lists, and mention a variable in a comment or in a branch that is not taken.
 //!
-//! Invariant: the result of a render does not depend on a list that was not recorded.
+//! Invariant: the result of a render does not depend on a list or a variable that was not recorded.
 
 use crate::containers::locked;
 use crate::limits::{READ_NAME_LENGTH, READ_NAMES};
+use minijinja::Value;
+use minijinja::value::{Enumerator, Object};
 use std::collections::BTreeSet;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 /// A set of names that ignores ASCII case. The default is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,21 +62,56 @@ impl Names {
 
 /// The names that one or more renders have read.
 #[derive(Debug, Default)]
-pub struct Reads(Mutex<Names>);
+pub struct Reads {
+    lists: Mutex<Names>,
+    variables: Mutex<Names>,
+}
 
 impl Reads {
     /// Records one name.
     pub fn record(&self, name: &str) {
-        locked(&self.0).insert(name);
+        locked(&self.lists).insert(name);
     }
 
     pub(crate) fn record_all(&self) {
-        *locked(&self.0) = Names::all();
+        *locked(&self.lists) = Names::all();
     }
 
     /// The names so far.
     pub fn names(&self) -> Names {
-        locked(&self.0).clone()
+        locked(&self.lists).clone()
+    }
+
+    /// Whether this one of the [`recorded_variables`] was read.
+    pub fn has_variable(&self, name: &str) -> bool {
+        locked(&self.variables).contains(name)
+    }
+}
+
+/// Wraps the variables of a template, so that `reads` records which of them it reads.
+pub fn recorded_variables(all: Value, reads: Arc<Reads>) -> Value {
+    Value::from_object(Variables { all, reads })
+}
+
+#[derive(Debug)]
+struct Variables {
+    all: Value,
+    reads: Arc<Reads>,
+}
+
+impl Object for Variables {
+    fn get_value(self: &Arc<Self>, name: &Value) -> Option<Value> {
+        self.get_value_by_str(name.as_str()?)
+    }
+
+    fn get_value_by_str(self: &Arc<Self>, name: &str) -> Option<Value> {
+        let value = self.all.as_object()?.get_value_by_str(name)?;
+        locked(&self.reads.variables).insert(name);
+        Some(value)
+    }
+
+    fn enumerate(self: &Arc<Self>) -> Enumerator {
+        Enumerator::Values(self.all.try_iter().into_iter().flatten().collect())
     }
 }
 
@@ -81,8 +119,24 @@ impl Reads {
 mod tests {
     use super::*;
     use crate::lists::recorded_lists;
-    use crate::{Template, Value, context};
-    use std::sync::Arc;
+    use crate::{Template, context};
+
+    #[test]
+    fn variable_is_read_only_where_the_render_evaluates_it() {
+        for (text, is_read) in [
+            ("# members {# members #}{{ 'members' }}", false),
+            ("{% if false %}{{ members }}{% endif %}", false),
+            ("{% set members = 1 %}{{ members }}", false),
+            ("{{ members | length }}", true),
+            ("{{ members is defined }}", true),
+            ("{% macro all() %}{{ members }}{% endmacro %}{{ all() }}", true),
+        ] {
+            let reads = Arc::new(Reads::default());
+            let variables = recorded_variables(context! { members => [1] }, reads.clone());
+            Template::compile(text).expect(text).fill(&variables, 100_000).expect(text);
+            assert_eq!(reads.has_variable("members"), is_read, "{text}");
+        }
+    }
 
     #[test]
     fn a_lookup_reads_one_list_and_any_other_use_reads_all() {

@@ -1,6 +1,7 @@
 //! A file is rendered only for changes of what it reads. A manual edit shows that, because any render overwrites it.
 
 use crate::lab::cluster::Cluster;
+use crate::voters::{CLIENT, assert_has, kill, problems};
 use serde_json::{Value, json};
 use villein_core::time::Duration;
 use villein_rpc::Request;
@@ -69,6 +70,27 @@ fn only_a_service_that_a_file_reads_causes_a_render() {
         drain(&mut cluster, 2, "Web", false);
         assert_eq!(is_edited(&cluster), !reads_web, "{template}");
     }
+}
+
+#[test]
+fn unrelated_host_causes_a_render_only_if_the_members_are_read_or_too_few() {
+    for (at_least, rest, is_rendered) in [
+        (0, "", false),
+        (3, "{# members #}{{ members if false }}", false),
+        (0, "{{ members | length }}", true),
+    ] {
+        let mut cluster = site(json!({"template": "/t", "at_least": at_least}), &format!("{COMPUTED}{rest}"));
+        edit(&mut cluster);
+        kill(&mut cluster, 3);
+        cluster.pass(SECOND * 20);
+        assert_eq!(is_edited(&cluster), !is_rendered, "{rest}");
+    }
+
+    let mut cluster = site(json!({"template": "/t", "at_least": 4}), COMPUTED);
+    kill(&mut cluster, 3);
+    cluster.pass(SECOND * 20);
+    cluster.client(0, CLIENT);
+    assert_has(&problems(&mut cluster, 0), "/out");
 }
 
 #[test]

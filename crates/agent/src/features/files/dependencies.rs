@@ -13,14 +13,14 @@ use crate::model::records::{of_member, status};
 use crate::model::service::{Provider, SERVICES};
 use crate::render::extras::Extras;
 use crate::render::selector::choose_services;
-use crate::render::{Form, keep_last};
+use crate::render::{Contents, Form, keep_last};
 use std::net::IpAddr;
 use villein_core::internal::verifies_views;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_rpc::response;
 use villein_sorted::internal::SortedSet;
-use villein_template::internal::Names;
+use villein_template::internal::{Names, Reads};
 
 /// The inputs of one render.
 #[derive(Debug)]
@@ -28,9 +28,11 @@ pub(super) struct Dependencies {
     form: Form,
     /// Whether it may show the tags of the members that it lists.
     shows_tags: bool,
+    /// Set if its template has not read the members, so that only `at_least` counts them: so many may still go.
+    spare_members: Option<usize>,
     /// The services that its template has read.
     names: Names,
-    /// Set if its template may read them.
+    /// Set if its template has read them.
     leaders: Option<Vec<(Text, response::Member)>>,
     /// Addresses of failed hosts. `keep_last` drops such a host when any live member has its address.
     failed: SortedSet<IpAddr>,
@@ -46,25 +48,35 @@ struct Visible {
 }
 
 impl Dependencies {
-    /// Those of a file that was rendered from this view of the present.
+    /// Those of a file that was rendered from this view of the present. `contents` is `None` if that has failed.
     pub(super) fn new(
         rule: &FileRule,
         form: Form,
-        names: Names,
+        (reads, contents): (&Reads, Option<&Contents>),
         view: &View<'_>,
         cx: &Cx<'_>,
     ) -> Dependencies {
+        // Which error a template ends with can depend on how many hosts it is given, and so can its omissions.
+        let exact =
+            contents.filter(|contents| matches!(form, Form::Template(_)) && contents.left_out.is_empty());
+        let skips = |variable| exact.is_some() && !reads.has_variable(variable);
+
         let shows_tags = match &form {
             Form::Hosts { .. } => false,
-            Form::Template(template) => template.may_list_members(),
+            Form::Template(template) => template.may_list_members() && !skips("members"),
             Form::Prometheus { .. } | Form::Ansible | Form::Json => true,
         };
-        let reads_leaders = form.may_read_leaders();
+        let spare_members = exact.filter(|_| skips("members")).and_then(|contents| match rule.at_least {
+            0 => Some(usize::MAX),
+            at_least => contents.members.checked_sub(at_least),
+        });
+        let reads_leaders = form.may_read_leaders() && !skips("leaders");
         let failed = view.members.iter().filter(|member| rule.keep_last && status(member) == Status::Failed);
         let mut new = Dependencies {
             form,
             shows_tags,
-            names,
+            spare_members,
+            names: reads.names(),
             leaders: reads_leaders.then(|| leaders(cx)),
             failed: failed.filter_map(|member| Some(member.ip()?.to_canonical())).collect(),
             selected: None,
@@ -79,7 +91,7 @@ impl Dependencies {
 
     /// Whether the file may differ after a host has gone from the first of these states to the second.
     pub(super) fn is_affected_by(
-        &self,
+        &mut self,
         rule: &FileRule,
         states: [Option<&Provider>; 2],
         cx: &Cx<'_>,
@@ -122,12 +134,19 @@ impl Dependencies {
             && (has_targets || places.iter().flatten().any(|(ip, _)| self.failed.contains(ip)))
     }
 
-    fn changes_member_list(&self, rule: &FileRule, [before, now]: [Option<&Member>; 2]) -> bool {
+    fn changes_member_list(&mut self, rule: &FileRule, [before, now]: [Option<&Member>; 2]) -> bool {
         let listed = |member: Option<&Member>| {
             let member = rule.choice.member(&of_member(member?))?;
             Some(self.visible(Host { member, rtt_ms: None }, self.shows_tags))
         };
-        rule.choice.service().is_none() && listed(before) != listed(now)
+        if rule.choice.service().is_some() || listed(before) == listed(now) {
+            return false;
+        }
+
+        // Any change may be one that takes a member out of the count.
+        let Some(spare @ 1..) = &mut self.spare_members else { return true };
+        *spare -= 1;
+        false
     }
 
     pub(super) fn has_other_leaders(&self, cx: &Cx<'_>) -> bool {
@@ -153,7 +172,11 @@ impl Dependencies {
 
         let instances = chosen.services.into_iter().map(|(_, host)| host);
         let instances = instances.chain(extras.instances.into_iter().map(|one| one.host));
-        let members = chosen.members.into_iter().map(|host| self.visible(host, self.shows_tags));
+        let members = chosen
+            .members
+            .into_iter()
+            .filter(|_| self.spare_members.is_none())
+            .map(|host| self.visible(host, self.shows_tags));
         members.chain(instances.map(|host| self.visible(host, true))).collect()
     }
 

@@ -148,8 +148,8 @@ impl GeneratedFile {
         cx: &Cx<'_>,
     ) {
         let is_read = |name: &str| self.rule.choice.is_for(name) || self.names.contains(name);
-        match &self.dependencies {
-            Some(known) if known.is_affected_by(&self.rule, states, cx) => {
+        match self.dependencies.as_mut().map(|known| known.is_affected_by(&self.rule, states, cx)) {
+            Some(true) => {
                 if !self.new_causes.add_instances(change, is_read) {
                     self.new_causes.add_host(change);
                 }
@@ -369,8 +369,8 @@ impl GeneratedFile {
             }
 
             if matches!(self.basis, Basis::Present) {
-                self.dependencies =
-                    Some(Dependencies::new(&self.rule, form.clone(), read.clone(), &view, cx));
+                let render = (&*extras.reads, result.as_ref().ok().map(|(contents, _)| contents));
+                self.dependencies = Some(Dependencies::new(&self.rule, form.clone(), render, &view, cx));
             }
             self.names = read;
             let (contents, kept) = match result {

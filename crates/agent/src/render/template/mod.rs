@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use villein_sorted::internal::{SortedMap, SortedSet};
-use villein_template::internal::{FUNCTIONS, Reads, Values, recorded_lists};
+use villein_template::internal::{FUNCTIONS, Reads, Values, recorded_lists, recorded_variables};
 use villein_template::{Cause, Fault, Value, context};
 
 /// Variables of a template.
@@ -251,7 +251,8 @@ fn values(hosts: Vec<Seen<'_>>, scope: &Scope<'_>) -> Value {
         [services, all].map(|known| recorded_lists(known, scope.unknown.clone(), scope.reads.clone()));
     let leaders = villein_template::lists(scope.leaders.clone(), scope.unknown.clone());
     let [kv, kv_tree] = scope.functions.clone();
-    context! { members => Value::from(members), services, all_services, all_instances, leaders, kv, kv_tree, self => scope.me, ansible_managed => "Ansible managed" }
+    let all = context! { members => Value::from(members), services, all_services, all_instances, leaders, kv, kv_tree, self => scope.me, ansible_managed => "Ansible managed" };
+    recorded_variables(all, scope.reads.clone())
 }
 
 pub(super) fn render(template: &Template, members: &[Host], me: &Host) -> Result<Contents, String> {
