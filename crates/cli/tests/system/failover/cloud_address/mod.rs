@@ -231,6 +231,7 @@ fn assignment_is_refused(site: &Site) {
         site.duties(leader).starts_with(&format!("www  lb{leader} "))
     });
     assert_eq!(site.provider.state().owner, leader);
+    site.await_report(standby, "the last assignment has failed");
 }
 
 fn survives_every_failure(kind: &str, has_quorum: bool) {
