@@ -63,9 +63,7 @@ impl Agent {
             Input::AcceptFailed { is_client, why } => {
                 with_cx!(self, out, |cx| log_accept_failure(is_client, why, cx));
             }
-            Input::RecordingEnded(why) => {
-                self.log(Level::Warn, "agent", &format!("recording stopped: {why}"), out);
-            }
+            Input::RecordingEnded(why) => self.on_recording_ended(why, out),
             Input::ReloadRejected => self.reject_config(),
             Input::Enable => self.capabilities.all_actions = true,
             Input::Aliases(aliases) => self.settings.aliases = aliases,
@@ -87,6 +85,10 @@ impl Agent {
             Input::ProbeCertificate { id, validity } => self.on_probe_certificate(id, validity, out),
             Input::Unwritable(files) => self.ops.local.on_unwritable(files, self.clock.now),
         }
+    }
+
+    fn on_recording_ended(&mut self, why: &str, out: &mut Outbox) {
+        self.log(Level::Warn, "agent", &format!("recording stopped: {why}"), out);
     }
 
     fn on_resolved(&mut self, id: ResolveId, result: Result<&[SocketAddr], &str>, out: &mut Outbox) {

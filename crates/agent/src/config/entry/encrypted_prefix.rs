@@ -96,7 +96,9 @@ pub(crate) fn conflicts(file: &RawConfig) -> Vec<Diagnostic> {
                 "is the gossip key, which every member has: make another one with 'villein keygen'",
             );
         }
-        if file.kv_keys[..at].iter().any(|earlier| earlier.prefix == spec.prefix && earlier.key == spec.key) {
+        let has_same_prefix =
+            |other: &RawKvKey| kv_token::prefix(other.prefix.as_ref()).is_ok_and(|its| its == entry.prefix);
+        if file.kv_keys[..at].iter().any(|earlier| earlier.key == spec.key && has_same_prefix(earlier)) {
             refuse(
                 "key",
                 "is an earlier key of this prefix under a new ID: make another one with 'villein keygen'",

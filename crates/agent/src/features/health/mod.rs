@@ -176,12 +176,7 @@ impl Health {
         }
         let (none, ordinary) = (&DrainReason::default(), DrainKind::Ordinary);
         match input {
-            Input::Start => {
-                self.is_running = true;
-                self.listeners.watch(self.services.ports());
-                self.publish_list(cx);
-                self.correct_tags_file(cx);
-            }
+            Input::Start => self.start(cx),
             Input::Reload => {
                 // The markers beside the instances follow the settings, so the list is announced even if it is the same.
                 self.list = None;
@@ -237,6 +232,13 @@ impl Health {
             }
             Input::Published(reply) => self.on_published(reply, cx),
         }
+    }
+
+    fn start(&mut self, cx: &mut Cx<'_>) {
+        self.is_running = true;
+        self.listeners.watch(self.services.ports());
+        self.publish_list(cx);
+        self.correct_tags_file(cx);
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {

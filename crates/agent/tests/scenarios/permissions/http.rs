@@ -150,7 +150,7 @@ fn agent(settings: &Value) -> Cluster {
 }
 
 #[test]
-fn each_native_route_is_refused_exactly_where_the_manual_says() {
+fn each_native_route_is_refused_exactly_as_documented() {
     let rows = rows(&NATIVE);
     assert_same_rows(rows.iter().map(|row| row.2), &paths(NATIVE_SOURCE, "route"));
 
@@ -179,7 +179,7 @@ fn each_native_route_is_refused_exactly_where_the_manual_says() {
 }
 
 #[test]
-fn each_consul_route_is_refused_exactly_where_the_manual_says() {
+fn each_consul_route_is_refused_exactly_as_documented() {
     let rows = rows(&CONSUL);
     let served =
         [paths(CONSUL_SOURCE, "route"), paths(STORE_SOURCE, "next"), paths(STORE_SOURCE, "of_session")];

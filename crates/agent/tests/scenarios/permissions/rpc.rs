@@ -113,7 +113,7 @@ fn requests() -> BTreeMap<String, Vec<u8>> {
 }
 
 #[test]
-fn each_command_is_refused_exactly_where_the_manual_says() {
+fn each_command_is_refused_exactly_as_documented() {
     let rows =
         || TABLE.iter().flat_map(|(level, names)| names.split_whitespace().map(move |name| (*level, name)));
     let requests = requests();

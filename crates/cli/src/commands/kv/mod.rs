@@ -85,15 +85,7 @@ fn perform(args: &KvArgs, out: &mut impl Write) -> Outcome {
         [b"get"] | [b"get", _] if args.recurse => {
             print_all(&ask(args, get)?, is_json.then_some(to_json), line, out)
         }
-        [b"list" | b"ls"] | [b"list" | b"ls", _] => {
-            let name: fn(&KvEntry) -> Value = |entry| entry.key.to_string().into();
-            print_all(
-                &ask(args, read("list"))?,
-                is_json.then_some(name),
-                |entry| escape::line(&entry.key).into_owned(),
-                out,
-            )
-        }
+        [b"list" | b"ls"] | [b"list" | b"ls", _] => print_names(&ask(args, read("list"))?, is_json, out),
         [b"watch", _] => watch(args, get, is_json, out),
         [b"export"] | [b"export", _] => backup::export(
             &ask(args, KvRequest { mode: mode::EXPORT.into(), ..read("get-tree") })?.entries,
@@ -150,6 +142,11 @@ fn write(args: &KvArgs, verbs: [&str; 2], op: KvOp) -> Outcome {
         ..op
     };
     ask(args, transaction(vec![op], if args.force { mode::FORCE } else { "" })).map(drop)
+}
+
+fn print_names(reply: &KvReply, is_json: bool, out: &mut impl Write) -> Outcome {
+    let name: fn(&KvEntry) -> Value = |entry| entry.key.to_string().into();
+    print_all(reply, is_json.then_some(name), |entry| escape::line(&entry.key).into_owned(), out)
 }
 
 fn transaction(ops: Vec<KvOp>, mode: &str) -> KvRequest {

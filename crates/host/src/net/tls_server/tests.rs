@@ -255,7 +255,7 @@ fn self_signed_server_passes_only_if_it_is_trusted_and_has_its_name_and_dates() 
 }
 
 #[test]
-fn removing_the_last_authority_admits_nobody() {
+fn removing_the_last_authority_admits_no_client() {
     let lab = Lab::new();
     lab.load(&pair(SERVER, SERVER), Some(&[AUTHORITY]));
     let mut open = lab.connect(Some(AUTHORITY)).expect("it is admitted");
