@@ -90,7 +90,7 @@ fn unrelated_host_causes_a_render_only_if_the_members_are_read_or_too_few() {
     kill(&mut cluster, 3);
     cluster.pass(SECOND * 20);
     cluster.client(0, CLIENT);
-    assert_has(&problems(&mut cluster, 0), "/out");
+    assert_has(&problems(&mut cluster, 0), "it would have 3 members");
 }
 
 #[test]
