@@ -78,7 +78,7 @@ pub(crate) fn keep_a_secret(voter: &Host, ip: &str) {
             "the file has the value",
             || holder.dir.read("password") == value,
             || holder.agent.output(),
-        )
+        );
     };
     succeeds(voter, "kv put secret/db before");
     has("before");

@@ -49,7 +49,9 @@ fn twins_are_one_instance_for_0_7_and_after_a_downgrade() {
     new.restart("TERM");
     succeeds(&old, &format!("join {}", new.ip));
     let twin = |id: &str| json!({"Name": "snmp", "ID": id, "Port": 9116, "Check": {"TTL": "1h"}});
-    ["a", "b", "c"].into_iter().for_each(|id| register(&new, &twin(id)));
+    for id in ["a", "b", "c"] {
+        register(&new, &twin(id));
+    }
 
     for (change, expected) in [
         ("check/pass/service:b", "a=well"),
