@@ -185,7 +185,7 @@ Actions:
   watch KEY        Prints a value now, and after each change.
   export [PREFIX]  Prints keys in the JSON format of 'consul kv export'.
   import FILE      Stores such keys; - reads standard input.
-  encrypt PREFIX   Encrypts the values of an encrypted prefix with its present key.
+  encrypt PREFIX   Encrypts the values of a prefix with its present key.
 
 It needs 'villein init', and root, the group villein, or a token of kv_tokens in
 $VILLEIN_KV_TOKEN.";

@@ -152,11 +152,11 @@ remedies! {
     full_catalog() = "remove instances that 'villein services' lists, or split the cluster";
     unseen_instances(host) = "upgrade the hosts that route to these services; 'villein status {host}' shows what that one runs";
     dropped_registrations() = "run 'villein register' for them again, and set keep_registrations; or put them under 'services' in the configuration";
-    replaced_registration() = "to keep both, set exact_registrations, and register the missing ones again";
-    replaced_by_register() = "to keep both, register both through the Consul API, with exact_registrations";
-    shared_check_id() = "to keep both, give each check its own CheckID, or none";
-    abandoned_twins() = "have the application deregister when it stops, or keep its ID across restarts";
-    lost_host_name() = "if clients need the name, as for HTTPS, set exact_registrations";
+    replaced_registration() = "to keep both, set exact_registrations, run 'villein reload', and register the missing ones again";
+    replaced_by_register() = "to keep both, set exact_registrations, run 'villein reload', and register both through the Consul API";
+    shared_check_id() = "to keep both, give each check its own CheckID, or none; 'villein services' shows which instance has stayed";
+    abandoned_twins() = "have the application deregister when it stops, or keep its ID across restarts; 'villein deregister ID' removes an instance with all its twins";
+    lost_host_name() = "if clients need the name, as for HTTPS, set exact_registrations, and run 'villein reload'";
     missing_reader() = "restart that client; a container must mount the directory of catalog_socket. If it is gone for good, run 'systemctl restart villein'";
 
     // Sites

@@ -162,7 +162,7 @@ fn kv_token_alone_is_enough_over_tcp_with_rpc_auth(runtime: Runtime) {
         "both",
         &runtime.here("127.69.82.3"),
         runtime,
-        |dir| json!({"rpc_auth": all, "rpc_socket": dir.path("rpc.sock"), "kv_tokens": [{"token": shop, "prefix": "shop/"}]}),
+        |dir| json!({"rpc_auth": all, "rpc_socket": dir.path("rpc.sock"), "kv_tokens": [{"token": shop, "prefix": "shop/", "access": "write"}]}),
     );
     let get = |addr: &str| {
         run(Command::new(Program::Villein.path())
