@@ -18,6 +18,7 @@ const VILLEIN: &str = "$VILLEIN validate -elsewhere base.json example";
 /// What the manual abbreviates.
 const PUBLIC_KEY: &str = "AAAAIEg4wYCPn7iehNv7J8EVOGk9WbnTDYSWkY8av5KNeGzL";
 const ENCRYPTION_KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
+const VALUE_KEY: &str = "ZmVkY2JhOTg3NjU0MzIxMA==";
 
 /// The name of each page, with the language and the text of each of its blocks.
 fn blocks() -> Vec<(String, String, String)> {
@@ -88,6 +89,10 @@ fn reader(host: &Host, page: &str, language: &str, body: &str) -> Option<(String
         ("monitoring", "yaml") => (format!("scrape_configs:\n{body}"), PROMETHEUS),
         ("tutorial", "json") if body.starts_with(r#"{"name""#) => {
             (format!(r#"{{"services": [{body}]}}"#), VILLEIN)
+        }
+        ("secrets", "json") if body.contains("kv_keys") => {
+            let with_prefix = body.replacen('{', r#"{"encrypted_prefixes": [{"prefix": "secret/"}], "#, 1);
+            (with_prefix.replace("OUTPUT-OF-KEYGEN", VALUE_KEY), VILLEIN)
         }
         // Its remarks on files and programs that this machine lacks are no errors.
         (_, "json") => (body.replace("AAAAI...", PUBLIC_KEY).replace('…', ENCRYPTION_KEY), VILLEIN),
