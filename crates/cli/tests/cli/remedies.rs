@@ -26,7 +26,9 @@ fn check(text: &str) -> Result<(), String> {
     }
     for arguments in commands.iter().filter(|arguments| arguments[0] == "villein") {
         let command = program.find_subcommand(arguments[1]).ok_or(format!("no command {}", arguments[1]))?;
-        for flag in arguments.iter().filter_map(|argument| argument.strip_prefix('-')?.split('=').next()) {
+        // A lone dash means standard input.
+        let flags = arguments.iter().filter(|argument| **argument != "-");
+        for flag in flags.filter_map(|argument| argument.strip_prefix('-')?.split('=').next()) {
             command
                 .get_arguments()
                 .find(|known| known.get_long() == Some(flag))
