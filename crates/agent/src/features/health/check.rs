@@ -265,7 +265,8 @@ impl Check {
 
     /// Has its first run begin no earlier than this.
     pub(super) fn place(&mut self, first_run: Instant) {
-        (self.is_placed, self.next) = (true, self.next.max(first_run));
+        self.is_placed = true;
+        self.next = self.next.max(first_run);
     }
 
     /// Whether it is new or has changed, and has not ended a run since.
@@ -308,7 +309,8 @@ impl Check {
 
     fn forget_runs(&mut self, now: Instant) {
         (self.has_succeeded, self.failures, self.successes, self.onsets, self.next) = (false, 0, 0, 0, now);
-        (self.retries, self.is_placed) = (Retries::NEW, false);
+        self.retries = Retries::NEW;
+        self.is_placed = false;
     }
 
     /// Whether the check often begins to fail, even if it never fails long enough to count as failing.

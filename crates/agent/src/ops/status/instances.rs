@@ -95,7 +95,7 @@ fn replaced_registrations(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let recent = report.replacements.iter().filter(|one| cx.clock.now.since(one.at) < REPLACED_MEMORY);
     let recent: Vec<_> = recent.collect();
 
-    // One line for each cause, so that an application that restarts often does not fill the page.
+    // One line for each cause, so that an application that restarts often does not flood the output.
     let causes = [
         (ReplacementCause::SamePlace, remedy::replaced_registration()),
         (ReplacementCause::SameInstance, remedy::replaced_by_register()),
