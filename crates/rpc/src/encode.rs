@@ -45,6 +45,10 @@ fn map_len(out: &mut Vec<u8>, len: usize) {
     written(msgpack::write_map_len(out, length(len)));
 }
 
+pub(crate) fn list_len(out: &mut Vec<u8>, len: usize) {
+    written(msgpack::write_array_len(out, length(len)));
+}
+
 fn text(out: &mut Vec<u8>, bytes: &[u8]) {
     written(msgpack::write_str_len(out, length(bytes.len())));
     out.extend_from_slice(bytes);
@@ -56,7 +60,7 @@ fn nil(out: &mut Vec<u8>) {
 
 /// Appends a list that is present, even if it is empty.
 fn list<T: Put>(out: &mut Vec<u8>, items: &[T]) {
-    written(msgpack::write_array_len(out, length(items.len())));
+    list_len(out, items.len());
     for item in items {
         item.put(out);
     }

@@ -7,6 +7,7 @@ pub mod config;
 mod expel;
 pub mod kv;
 pub mod listener;
+pub mod outline;
 pub mod problems;
 pub mod reload;
 #[cfg(target_os = "linux")]

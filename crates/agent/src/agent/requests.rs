@@ -2,7 +2,7 @@
 
 use super::Agent;
 use crate::api::consul::CONSUL_CONN;
-use crate::api::rpc::{programs, stats};
+use crate::api::rpc::stats;
 use crate::cx::effect::JoinPurpose;
 use crate::cx::request::{
     InstanceChange as Change, KeptChecks, KvClient, Request, RequestId, RequestKind, Response,
@@ -82,8 +82,7 @@ impl Agent {
             Body::Audit(body) => self.audit(id, body.nodes, out),
             Body::Why(body) => with_cx!(self, out, |cx| self.ops.why.begin(id, &body.node, view!(self), cx)),
             Body::Resolve(body) => {
-                let reply = with_cx!(self, out, |cx| programs::resolve(&body.services, view!(self), cx));
-                self.respond(id, Response::Body(reply), out);
+                with_cx!(self, out, |cx| self.rpc.resolve(id, body.services, view!(self), cx));
             }
             Body::Config => with_cx!(self, out, |cx| config::respond(id, &self.reloader, view!(self), cx)),
             Body::Reload(flags) => self.begin_preview(id, flags, out),

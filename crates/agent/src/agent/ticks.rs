@@ -70,10 +70,12 @@ impl Agent {
 
         with_cx!(self, out, |cx| {
             self.fan_outs.advance(cx);
-            self.consul.on_tick(sources!(self), cx);
+            self.consul.on_tick(self.is_tick, sources!(self), cx);
             self.ops.handle(ops::Input::Tick, &mut self.features, cx);
             self.http.on_tick(cx);
+            self.http.continue_lists(self.is_tick, view!(self), cx);
             self.rpc.on_tick(cx);
+            self.rpc.continue_lists(self.is_tick, cx);
             StateFiles::on_tick(cx);
         });
         self.poll_last_step(out);

@@ -140,10 +140,10 @@ pub(crate) fn token_name(account: Account, settings: &Settings) -> String {
 }
 
 /// The prefixes of the store that a client may use.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Grant(Vec<Access>);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Access {
     prefix: Text,
     writes: bool,

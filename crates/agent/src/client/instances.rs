@@ -2,10 +2,11 @@
 
 use crate::model::service::endpoint::{self, Endpoint};
 use crate::model::service::{Instance, SERVICES, Service, ServiceName, Services, State, write};
-use villein_core::internal::catalog::{List, Lists};
+use villein_core::internal::catalog::{self, List, Lists};
 use villein_core::text::Text;
 use villein_rpc::internal::Listed;
 use villein_rpc::response::Member;
+use villein_sorted::internal::SortedSet;
 
 const STATES: [(State, &str); 4] = [
     (State::Well, "healthy"),
@@ -14,31 +15,33 @@ const STATES: [(State, &str); 4] = [
     (State::Unknown, "starting"),
 ];
 
-/// The routable instances of these services, or their others. No names mean all services.
-pub(crate) fn listed(lists: &Lists, services: &[Text], routable: bool) -> Vec<Listed> {
-    let of_host = |(node, list): (&Text, &List)| {
-        let is_wanted =
-            |name: &[u8]| services.is_empty() || services.iter().any(|wanted| ServiceName(wanted).is(name));
-        let wanted = list
-            .instances()
-            .iter()
-            .filter(|one| (one.port > 0) == routable && is_wanted(one.definition.service()));
-        let record = |Endpoint { id, address, host_name, service, .. }| Listed {
-            node: node.clone(),
-            id: Text::from(id),
-            service: service.name.into(),
-            address: host_name.or(address.map(|ip| ip.to_string())).unwrap_or_default().into(),
-            port: service.port,
-            tags: service.tags,
-            state: STATES
-                .iter()
-                .find(|(state, _)| *state == service.state)
-                .map_or("", |(_, word)| word)
-                .into(),
-        };
-        wanted.filter_map(Endpoint::read).map(record).collect::<Vec<_>>()
-    };
-    lists.iter().flat_map(|(node, list)| of_host((node, list))).collect()
+/// The entries of a host that the reply has: the routable instances of these services, or their others. No names mean all services.
+pub(crate) fn wanted<'a>(
+    list: &'a List,
+    services: &SortedSet<ServiceName<Text>>,
+    routable: bool,
+) -> impl Iterator<Item = &'a catalog::Instance> {
+    let is_wanted = |name: &[u8]| services.is_empty() || services.contains(&ServiceName(name.into()));
+    list.instances().iter().filter(move |one| {
+        (one.port > 0) == routable
+            && is_wanted(one.definition.service())
+            && endpoint::valid_service(one).is_some()
+    })
+}
+
+/// The record of one of those.
+pub(crate) fn listed(node: &Text, entry: &catalog::Instance) -> Listed {
+    let Endpoint { id, address, host_name, service, .. } =
+        Endpoint::read(entry).expect("a wanted entry is valid");
+    Listed {
+        node: node.clone(),
+        id: Text::from(id),
+        service: service.name.into(),
+        address: host_name.or(address.map(|ip| ip.to_string())).unwrap_or_default().into(),
+        port: service.port,
+        tags: service.tags,
+        state: STATES.iter().find(|(state, _)| *state == service.state).map_or("", |(_, word)| word).into(),
+    }
 }
 
 /// The inverse of what the agent does. The instances must be sorted by member.
@@ -74,12 +77,20 @@ pub fn by_host(mut members: Vec<Member>, services: &Services) -> Vec<Member> {
 mod tests {
     use super::*;
 
+    fn reply(lists: &Lists, services: &[&str]) -> Vec<Listed> {
+        let services = services.iter().map(|name| ServiceName(Text::from(*name))).collect();
+        let all = lists
+            .iter()
+            .flat_map(|(node, list)| wanted(list, &services, true).map(move |one| listed(node, one)));
+        all.collect()
+    }
+
     #[test]
     fn instance_lists_survive_the_rpc_round_trip() {
         let own = endpoint::tests::lists(&[("a", "+web:x:1 !web:y:2:fd00::1 -db:z:3"), ("b", "?web:x:4")]);
         let all =
             |lists: &Lists| lists.iter().map(|(host, list)| (host.clone(), list.clone())).collect::<Vec<_>>();
-        assert_eq!(all(&lists(&listed(&own, &[], true))), all(&own));
-        assert_eq!(listed(&own, &["db".into()], true).iter().map(|one| one.port).collect::<Vec<_>>(), [3]);
+        assert_eq!(all(&lists(&reply(&own, &[]))), all(&own));
+        assert_eq!(reply(&own, &["db"]).iter().map(|one| one.port).collect::<Vec<_>>(), [3]);
     }
 }

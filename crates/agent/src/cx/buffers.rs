@@ -1,6 +1,6 @@
 //! The bytes that the agent holds for the connections of clients, by the account that has caused them.
 //!
-//! Each connection bounds its own buffers, but an account can have thousands. Invariant: a result that several connections
+//! Each connection bounds its own buffers, but an account can have thousands. Invariant: a snapshot that several connections
 //! share counts once for each account.
 
 use super::request::{KvAnswer, KvFailure};
@@ -8,22 +8,28 @@ use crate::io::Conn;
 use crate::limits::ACCOUNT_BUFFERS;
 use crate::model::account::{Account, Ledger};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use villein_core::internal::store::kv::{Error, Found, Limit};
 
 #[derive(Debug, Default)]
 pub(crate) struct Buffers {
     ledger: Ledger,
     bytes: BTreeMap<(Conn, Account), usize>,
-    results: Vec<SharedResult>,
+    snapshots: Vec<Snapshot>,
 }
 
-/// A result of the store that is being sent piece by piece.
+/// Memory that the readers of one list hold together.
 #[derive(Debug)]
-struct SharedResult {
+pub(crate) struct Shared {
+    pub(crate) bytes: usize,
+}
+
+/// The charge of one account for such memory.
+#[derive(Debug)]
+struct Snapshot {
     account: Account,
-    found: Arc<Found>,
-    weight: usize,
+    shared: Weak<Shared>,
+    bytes: usize,
     readers: Vec<Conn>,
 }
 
@@ -64,14 +70,20 @@ impl Buffers {
         }
     }
 
-    pub(crate) fn add_result(&mut self, conn: Conn, account: Account, found: &Arc<Found>) {
-        let is_same = |one: &&mut SharedResult| one.account == account && Arc::ptr_eq(&one.found, found);
-        if let Some(shared) = self.results.iter_mut().find(is_same) {
-            return shared.readers.push(conn);
+    /// Charges for a list that this connection has yet to read. Repeating that changes nothing.
+    pub(crate) fn add_snapshot(&mut self, conn: Conn, account: Account, shared: &Arc<Shared>) {
+        let is_same =
+            |one: &&mut Snapshot| one.account == account && one.shared.as_ptr() == Arc::as_ptr(shared);
+        if let Some(known) = self.snapshots.iter_mut().find(is_same) {
+            if !known.readers.contains(&conn) {
+                known.readers.push(conn);
+            }
+            return;
         }
-        let weight = found.weight();
-        self.ledger.add(account, weight);
-        self.results.push(SharedResult { account, found: found.clone(), weight, readers: vec![conn] });
+
+        let bytes = shared.bytes;
+        self.ledger.add(account, bytes);
+        self.snapshots.push(Snapshot { account, shared: Arc::downgrade(shared), bytes, readers: vec![conn] });
     }
 
     pub(crate) fn release(&mut self, conn: Conn) {
@@ -81,13 +93,16 @@ impl Buffers {
         }
     }
 
-    pub(crate) fn release_result(&mut self, conn: Conn) {
-        let is_unread = |one: &mut SharedResult| {
-            one.readers.retain(|reader| *reader != conn);
+    /// Ends the charges of a connection for this list, or for all of them.
+    pub(crate) fn release_snapshot(&mut self, conn: Conn, shared: Option<&Arc<Shared>>) {
+        let is_unread = |one: &mut Snapshot| {
+            if shared.is_none_or(|shared| one.shared.as_ptr() == Arc::as_ptr(shared)) {
+                one.readers.retain(|reader| *reader != conn);
+            }
             one.readers.is_empty()
         };
-        for one in self.results.extract_if(.., is_unread) {
-            self.ledger.subtract(one.account, one.weight);
+        for one in self.snapshots.extract_if(.., is_unread) {
+            self.ledger.subtract(one.account, one.bytes);
         }
     }
 }

@@ -9,9 +9,6 @@ pub(crate) const CONSUL_CONNECTIONS: usize = 4096;
 pub(crate) const CONSUL_WAIT: Duration = Duration::from_mins(5);
 pub(crate) const CONSUL_WAIT_MAX: Duration = Duration::from_mins(10);
 
-/// Bytes of encoded responses that are kept for the next client. A single larger one is kept too.
-pub(crate) const CONSUL_CACHE_BYTES: usize = 8 << 20;
-
 /// Shortest time for which an instance must be critical before it is removed. It is Consul's, and clients rely on it.
 pub(crate) const CONSUL_REMOVE_AFTER: Duration = Duration::from_mins(1);
 

@@ -44,7 +44,3 @@ pub const HTTP_JOURNAL_PAUSE: Duration = Duration::from_secs(30);
 
 /// Characters of a `User-Agent` that tell clients apart, and name them.
 pub(crate) const HTTP_USER_AGENT: usize = 48;
-
-/// Bytes of a response that are encoded or copied before the client has to read them: some hundred instances, which take a
-/// few milliseconds.
-pub(crate) const HTTP_PIECE_BYTES: usize = 256 << 10;

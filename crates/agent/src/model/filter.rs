@@ -56,11 +56,12 @@ impl Filter {
         })
     }
 
-    /// The matching members of a node, sorted by name. A literal name is looked up.
-    pub(crate) fn members(&self, node: &Node) -> impl Iterator<Item = Member> {
-        let named = self.literal_name.as_ref().and_then(|name| node.member(name));
-        let all = self.literal_name.is_none().then(|| node.members());
-        all.into_iter().flatten().chain(named).filter(|member| self.matches(member))
+    /// The members of a node that may match, sorted by name. A literal name is looked up.
+    pub(crate) fn candidates(&self, node: &Node) -> Vec<Member> {
+        match &self.literal_name {
+            Some(name) => node.member(name).into_iter().collect(),
+            None => node.members().collect(),
+        }
     }
 
     /// Whether all expressions match a member; a missing tag counts as empty.

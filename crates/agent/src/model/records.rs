@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 use villein_core::coordinate::Coordinate;
-use villein_core::member::{Event, Member, Status, Versions, WireAddr};
+use villein_core::member::{Event, Member, Status, Tags, Versions, WireAddr};
 use villein_rpc::{Record, response as rpc};
 
 /// Highest protocol version of Serf's membership layer (gossip.md 3.6).
@@ -27,6 +27,11 @@ pub(crate) fn of_member(member: &Member) -> rpc::Member {
         delegate_max,
         delegate_cur,
     }
+}
+
+/// Bytes that a member with these tags takes in a snapshot, roughly. The texts themselves are small.
+pub(crate) fn weight(tags: &Tags) -> usize {
+    512 + 64 * tags.len()
 }
 
 /// An address as a member record has it.

@@ -28,7 +28,7 @@ pub struct Row {
 }
 
 impl Row {
-    pub(crate) fn new(one: Instance<'_>, reasons: &Reasons<'_>) -> Row {
+    pub(crate) fn new(one: Instance<'_>, reasons: &Reasons) -> Row {
         Row {
             service: one.service().0.to_owned(),
             host: one.host().name.clone(),
@@ -51,21 +51,25 @@ impl Row {
 
 /// Why checks fail, by host and instance. Only the host of a check knows that, and reports it as a problem.
 #[derive(Debug, Default)]
-pub struct Reasons<'a>(SortedMap<(&'a Text, &'a [u8]), &'a Text>);
+pub struct Reasons(SortedMap<(Text, Text), Text>);
 
-impl<'a> Reasons<'a> {
+impl Reasons {
     /// Takes them from the problems of the cluster's status.
-    pub fn new(problems: &'a [StatusFault]) -> Reasons<'a> {
+    pub fn new(problems: &[StatusFault]) -> Reasons {
         let codes = [Code::InstanceFailing, Code::InstanceFlapping].map(|code| code.row().code.as_bytes());
         let of_checks = problems.iter().filter(|one| codes.contains(&&*one.code) && !one.why.is_empty());
         Reasons(
-            of_checks.flat_map(|one| one.hosts.iter().map(|host| ((host, &*one.name), &one.why))).collect(),
+            of_checks
+                .flat_map(|one| {
+                    one.hosts.iter().map(|host| ((host.clone(), one.name.clone()), one.why.clone()))
+                })
+                .collect(),
         )
     }
 
     /// The output of the failing check of an instance, if its host has reported that.
     pub fn check_output(&self, one: Instance<'_>) -> Option<String> {
-        self.0.get(&(&one.host().name, one.label().as_bytes())).map(ToString::to_string)
+        self.0.get(&(one.host().name.clone(), one.label().into())).map(ToString::to_string)
     }
 
     /// Why an instance gets no traffic; empty if it is healthy.
@@ -80,7 +84,7 @@ impl<'a> Reasons<'a> {
 }
 
 /// The object of one instance.
-pub fn json(one: Instance<'_>, reasons: &Reasons<'_>) -> Value {
+pub fn json(one: Instance<'_>, reasons: &Reasons) -> Value {
     let mut object = Row::new(one, reasons).json(one.id());
     object["health"] = one.health.word().into();
     object

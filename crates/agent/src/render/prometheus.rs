@@ -17,9 +17,19 @@ const RESERVED: [&str; 7] = ["name", "job", "instance", "status", "duty", "fault
 /// The label that tells the instances of a host apart.
 const INSTANCE_ID: &str = "instance_id";
 
+/// The members and addresses that serve HTTPS.
+#[derive(Debug)]
+pub(crate) struct HttpsTargets(SortedSet<(Text, Text)>);
+
+impl HttpsTargets {
+    pub(crate) fn of(listeners: &[HttpsListener]) -> HttpsTargets {
+        HttpsTargets(listeners.iter().map(|one| (one.node.clone(), one.address.clone())).collect())
+    }
+}
+
 /// Writes the members with this port. The targets that are among `https` get that scheme.
 pub(crate) fn render(members: &[Host], port: u16, https: &[HttpsListener]) -> Contents {
-    let https: SortedSet<_> = https.iter().map(|one| (one.node.clone(), one.address.clone())).collect();
+    let https = HttpsTargets::of(https);
     let groups: Vec<Value> = members.iter().filter_map(|host| group(host, port, &https)).collect();
     Contents { members: groups.len(), bytes: json(&Value::Array(groups)), ..Contents::default() }
 }
@@ -42,13 +52,13 @@ pub(crate) fn keep(contents: &mut Contents, now: &[u8], names: &SortedSet<String
 }
 
 /// The group of one member; `None` if it has no address.
-fn group(host: &Host, port: u16, https: &SortedSet<(Text, Text)>) -> Option<Value> {
+pub(crate) fn group(host: &Host, port: u16, https: &HttpsTargets) -> Option<Value> {
     let target =
         SocketAddr::new(host.ip()?, if port == OWN_PORT { host.member.port } else { port }).to_string();
     let mut labels = Map::new();
     labels.insert("name".to_owned(), host.name().into());
     // The label overrides the job's scheme. It is never `http`, so no member can downgrade a job.
-    if https.contains(&(host.member.name.clone(), Text::from(target.as_str()))) {
+    if https.0.contains(&(host.member.name.clone(), Text::from(target.as_str()))) {
         labels.insert("__scheme__".to_owned(), "https".into());
     }
     let id = identity(&host.member.tags).filter(|(service, id)| service != id).map(|(_, id)| id);

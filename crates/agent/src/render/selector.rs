@@ -5,7 +5,8 @@ use crate::model::filter::Filter;
 use crate::model::host::Host;
 use crate::model::out_of_service::{self, Reason};
 use crate::model::records::status;
-use crate::model::service::{self, Health, Instance, ServiceName, Services};
+use crate::model::service::{self, Health, Instance, Provider, ServiceName, Services};
+use std::net::IpAddr;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_rpc::request::MemberFilter;
@@ -72,10 +73,15 @@ impl Choice {
 
     /// The instances of its service on a member that the expressions match; the member itself if it names no service.
     pub(crate) fn records(&self, member: &Member, services: &Services) -> Vec<Member> {
+        self.records_on(member, services.provider(&member.name).map(|host| &**host))
+    }
+
+    /// The same for a member with this state of its instances.
+    pub(crate) fn records_on(&self, member: &Member, host: Option<&Provider>) -> Vec<Member> {
         if self.service.is_none() {
             return self.member(member).into_iter().collect();
         }
-        let own = announced(member, services).filter(|one| self.is_for(one.service().0));
+        let own = host.into_iter().flat_map(Provider::announced).filter(|one| self.is_for(one.service().0));
         own.map(|one| record::of(&one.endpoint(), member))
             .filter(|record| self.filter.matches_record(record))
             .collect()
@@ -87,6 +93,23 @@ impl Choice {
             self.records(member, services).into_iter().min_by_key(|record| !is_in_service(record))?;
         best.tags.retain(|name, _| !record::is_identity(name));
         Some(Member { addr: member.addr.clone(), ..best })
+    }
+}
+
+/// The addresses of live members. Their metrics would be attributed to a failed target with the same address, even if they
+/// are not chosen themselves.
+#[derive(Debug)]
+pub(crate) struct LiveAddresses(SortedSet<Option<IpAddr>>);
+
+impl LiveAddresses {
+    pub(crate) fn of(members: &[Member]) -> LiveAddresses {
+        LiveAddresses(
+            members.iter().filter(|member| status(member) == Status::Alive).map(Member::ip).collect(),
+        )
+    }
+
+    pub(crate) fn displace(&self, target: &Member) -> bool {
+        status(target) == Status::Failed && self.0.contains(&target.ip())
     }
 }
 
@@ -139,11 +162,8 @@ pub(crate) fn choose_services(
     let (wants_services, wants_all) = (mentions("services"), mentions("all_services"));
     // A template can show a distance without naming it, as with `to_json`.
     let wants_rtt = matches!(form, Form::Template(_));
-    let (mut chosen, mut taken) = (Chosen::default(), SortedSet::new());
+    let mut chosen = Chosen::default();
     for member in members {
-        if matches!(form, Form::Prometheus { .. }) && status(member) == Status::Alive {
-            taken.insert(member.ip());
-        }
         let mut known = None;
         let mut host = |member: Member| Host {
             rtt_ms: *known.get_or_insert_with(|| wants_rtt.then(|| rtt_ms(&member.name)).flatten()),
@@ -170,10 +190,10 @@ pub(crate) fn choose_services(
             }
         }
     }
-    // A live member's metrics would be attributed to a failed one with the same address, even if it is not chosen.
-    chosen
-        .members
-        .retain(|host| status(&host.member) != Status::Failed || !taken.contains(&host.member.ip()));
+    if matches!(form, Form::Prometheus { .. }) {
+        let live = LiveAddresses::of(members);
+        chosen.members.retain(|host| !live.displace(&host.member));
+    }
     chosen
 }
 

@@ -167,18 +167,26 @@ fn stalled_http_readers_exhaust_only_their_own_token() {
 #[test]
 fn stalled_rpc_reader_gets_only_its_allowance() {
     let cluster = &mut site(tokens());
-    fill(cluster, "shop/", 4);
+    fill(cluster, "shop/", 16);
     let index = ask(cluster, 0, "GET kv/shop/?keys", "").index.expect("it has one");
     let wait = seconds(300).as_nanos() as u64;
-    for seq in 0..100 {
-        send(cluster, USER, 10 + seq, KvRequest { index, wait, ..read("get-tree", "shop/") });
-    }
+    let watch = |cluster: &mut Cluster, seq, prefix| {
+        send(cluster, USER, seq, KvRequest { index, wait, ..read("get-tree", prefix) });
+    };
+    (10..110).for_each(|seq| watch(cluster, seq, "shop/"));
     cluster.hosts[0].drains = false;
     put(cluster, "shop/new", "");
     cluster.pass(seconds(1));
-    assert_eq!(cluster.take(0, USER).len() >> 20, 128);
+    assert!(cluster.take(0, USER).len() < 1 << 20, "only one piece is written");
+    assert_eq!(ask_with(cluster, "shop", "GET kv/shop/new", "").status, 200, "equal results count once");
+
+    for conn in 3..18 {
+        cluster.client_of(0, conn, Caller::User(1000));
+        send(cluster, conn, 1, read("get-tree", "shop/"));
+        cluster.pass(seconds(1));
+    }
     assert_eq!(ask_with(cluster, "shop", "GET kv/shop/new", "").status, 429);
-    cluster.give(0, Input::Conn { conn: Conn::Rpc(USER), event: ConnEvent::Drained });
+    (3..6).for_each(|conn| disconnect(cluster, Conn::Rpc(conn)));
     assert_eq!(ask_with(cluster, "shop", "GET kv/shop/new", "").status, 200);
 }
 

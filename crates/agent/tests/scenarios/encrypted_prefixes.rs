@@ -243,3 +243,25 @@ fn loopback_entry_covers_an_encrypted_prefix_only_by_naming_it() {
     let client = local(cluster, "GET secret/db?raw");
     assert_eq!(outcome(cluster, &client).body, "hunter2");
 }
+
+#[test]
+fn long_tree_is_decrypted_whole() {
+    let cluster = &mut site();
+    let set = |number: usize| KvOp {
+        verb: "set".into(),
+        key: format!("secret/many/{number:03}").into(),
+        value: number.to_string().into(),
+        ..KvOp::default()
+    };
+    for first in (0..600).step_by(60) {
+        let ops = (first..first + 60).map(set).collect();
+        assert_eq!(
+            rpc(cluster, HOLDER, KvRequest { action: "txn".into(), ops, ..KvRequest::default() }).code,
+            ""
+        );
+    }
+
+    let tree = KvRequest { action: "get-tree".into(), key: "secret/many/".into(), ..KvRequest::default() };
+    let values = rpc(cluster, HOLDER, tree).entries.into_iter().map(|entry| entry.value);
+    assert!(values.eq((0..600).map(|number| set(number).value)));
+}

@@ -286,9 +286,11 @@ fn event_streams_and_catalog_watches_end_with_their_token() {
 #[test]
 fn unread_response_is_cut_off_with_its_token() {
     let cluster = &mut agent();
-    put(cluster, "shop/large", &"x".repeat(500_000));
+    for key in ["shop/first", "shop/second"] {
+        put(cluster, key, &"x".repeat(500_000));
+    }
     cluster.hosts[0].drains = false;
-    consul(cluster, "old-kv").send(cluster, "GET /v1/kv/shop/large", "");
+    consul(cluster, "old-kv").send(cluster, "GET /v1/kv/shop/?recurse", "");
     cluster.pass(seconds(1));
     for (age, closed) in [("old", 0), ("new", 1)] {
         cluster.hosts[0].closed.clear();

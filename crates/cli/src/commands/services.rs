@@ -189,7 +189,7 @@ fn state_text(health: Health, why: &str, terminal: Option<Terminal>) -> String {
 /// reason. An instance without traffic never shares a row, because its state would seem to be that of the last one only.
 fn rows(
     all: &[Instance<'_>],
-    reasons: &Reasons<'_>,
+    reasons: &Reasons,
     is_whole: bool,
     terminal: Option<Terminal>,
 ) -> Vec<Vec<(String, Option<Colour>)>> {

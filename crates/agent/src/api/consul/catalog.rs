@@ -1,16 +1,20 @@
 //! The routes below `catalog/`, `health/` and `coordinate/`: the members and instances of the whole cluster.
 
 use super::filter::{Element, Expression, Shape};
-use super::json::{self, Array, Check, Context, Entry, encode};
+use super::json::{self, Check, Context, Entry, encode};
+use super::lists::{ConsulList, Key, Lists};
 use super::tags;
+use crate::api::listing::{Frame, Layout, Reader, Step};
 use crate::cx::Cx;
 use crate::model::service::check_state::Status;
 use crate::model::service::endpoint::{Endpoint, is_port_tag};
 use crate::model::service::{Health, Instance, Provider, ServiceName};
+use crate::ops::discovery::entries::Entries;
 use crate::ops::discovery::index::{Index, Topic};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use villein_core::Node;
+use villein_core::coordinate::Coordinate;
 use villein_core::internal::catalog::Definition;
 use villein_core::internal::{MemberHead, barred};
 use villein_core::member::Member;
@@ -87,13 +91,13 @@ impl Resource {
 
 impl Read {
     /// Whether its response changes without a new index.
-    pub(super) fn depends_on_coordinates(&self) -> bool {
+    fn depends_on_coordinates(&self) -> bool {
         self.filter.near.is_some()
             || matches!(self.resource, Resource::Coordinates | Resource::NodeCoordinate(_))
     }
 
     /// Bytes that it takes, roughly.
-    pub(super) fn size(&self) -> usize {
+    fn size(&self) -> usize {
         let name = match &self.resource {
             Resource::Service(name) | Resource::ServiceHealth(name) | Resource::ServiceChecks(name) => {
                 name.0.len()
@@ -136,6 +140,19 @@ impl Filter {
         self.expression.as_ref().is_none_or(|expression| expression.selects(element))
     }
 
+    fn selects_instance(&self, member: &Member, endpoint: &Endpoint, context: Context<'_>) -> bool {
+        self.expression.as_ref().is_none_or(|expression| {
+            let (node, service) = (context.node(member), context.service(member, endpoint));
+            expression.selects(Element { node: Some(&node), service: Some(&service), checks: &[] })
+        })
+    }
+
+    /// The work for one element, in elements without a filter.
+    fn cost(&self) -> usize {
+        let comparisons = self.expression.as_ref().map_or(0, Expression::len);
+        1 + (comparisons + self.tags.len()) / 8
+    }
+
     fn has_tags(&self, endpoint: &Endpoint) -> bool {
         self.tags.is_empty() || {
             let own = tags::list(&endpoint.service.tags);
@@ -144,45 +161,154 @@ impl Filter {
     }
 }
 
-/// The body of the response.
-pub(super) fn render(read: &Read, index: &Index, cx: &Cx<'_>) -> Vec<u8> {
-    let Read { resource, filter, is_pretty } = read;
-    let (context, mut array) = (Context::new(&index.entries, cx), Array::new(*is_pretty));
-    let hosts = hosts(read, index, cx);
-    match resource {
-        Resource::Services => return encode(&services(&hosts, filter, context), *is_pretty),
-        Resource::Node(_) | Resource::NodeServices(_) => {
-            return encode(&hosts.first().map(|host| node(host, read, context)), *is_pretty);
+/// The state of the cluster that a response shows. Each host is a unit, except for `catalog/services`.
+#[derive(Debug)]
+pub(super) struct Catalog {
+    read: Read,
+    hosts: Vec<Arc<Provider>>,
+    /// Those of the hosts, if the response is about them.
+    coordinates: Vec<Option<Coordinate>>,
+    entries: Entries,
+    datacenter: String,
+    own_name: Text,
+    services: ServiceTags,
+}
+
+/// Each service with the tags of all its instances that the filter selects.
+#[derive(Debug, Default)]
+struct ServiceTags {
+    /// The number of hosts whose instances are in `by_name`, and later in `sorted`.
+    visited: usize,
+    by_name: SortedMap<ServiceName, SortedSet<String>>,
+    /// Replicas share a definition, whose tags are decoded once. Only a tag for Traefik's port can differ among them.
+    has_port_tag: SortedMap<Definition, bool>,
+    sorted: Vec<(String, SortedSet<String>)>,
+}
+
+impl Catalog {
+    /// Begins to read the response at the present index of its topic.
+    pub(super) fn open(read: &Read, index: &Index, lists: &mut Lists, cx: &Cx<'_>) -> Reader {
+        let node_inputs = if read.depends_on_coordinates() { cx.member_cache.node_inputs() } else { 0 };
+        let version = [index.of(&read.resource.topic()), node_inputs];
+        lists.open(Key::Catalog(read.clone()), version, || {
+            ConsulList::Catalog(Catalog::snapshot(read, index, cx).into())
+        })
+    }
+
+    fn snapshot(read: &Read, index: &Index, cx: &Cx<'_>) -> Catalog {
+        let hosts = hosts(read, index, cx);
+        let names = || hosts.iter().map(|host| &host.member.name);
+        let coordinates = match read.resource {
+            Resource::Coordinates | Resource::NodeCoordinate(_) => {
+                names().map(|name| cx.node.coordinate(name).copied()).collect()
+            }
+            _ => Vec::new(),
+        };
+        Catalog {
+            read: read.clone(),
+            coordinates,
+            entries: index.entries.snapshot(names()),
+            datacenter: cx.settings.consul_datacenter.clone(),
+            own_name: cx.node.name().into(),
+            services: ServiceTags::default(),
+            hosts,
         }
-        Resource::Nodes => {
-            let nodes = hosts.iter().map(|host| context.node(&host.member));
-            nodes
-                .filter(|node| filter.selects(Element { node: Some(node), ..Element::default() }))
-                .for_each(|node| array.push(&node));
+    }
+
+    pub(super) fn weight(&self) -> usize {
+        2 * self.read.size() + 64 * self.hosts.len() + size_of_val(&self.coordinates[..])
+    }
+
+    pub(super) fn step(&mut self, step: &mut Step) -> bool {
+        let Catalog { read, hosts, coordinates, entries, datacenter, own_name, services } = self;
+        let context = Context { datacenter, own_name, entries, has_indexes: true };
+        let layout = if read.is_pretty { Layout::Adjacent } else { Layout::Compact };
+        let array = Frame { layout, ..Frame::array(read.is_pretty) };
+
+        match read.resource {
+            Resource::Services => services.step(hosts, read, context, step),
+            Resource::Node(_) | Resource::NodeServices(_) => {
+                let host = hosts.first();
+                step.spend(host.map_or(1, |host| host.len()));
+                step.bytes = encode(&host.map(|host| node(host, read, context)), read.is_pretty);
+                true
+            }
+            Resource::Coordinates | Resource::NodeCoordinate(_) => {
+                step.json(array, hosts.len(), |unit, step| {
+                    if let Some(coordinate) = coordinates[unit].as_ref().map(json::coordinate) {
+                        let name = hosts[unit].member.name.to_string();
+                        step.spend(1);
+                        step.element(&json!({"Node": name, "Segment": "", "Coord": coordinate}));
+                    }
+                })
+            }
+            _ => step.json(array, hosts.len(), |unit, step| push_host(&hosts[unit], read, context, step)),
         }
+    }
+}
+
+impl ServiceTags {
+    fn step(&mut self, hosts: &[Arc<Provider>], read: &Read, context: Context<'_>, step: &mut Step) -> bool {
+        let ServiceTags { visited, by_name, has_port_tag, sorted } = self;
+        let is_complete = step.prepare(visited, hosts.len(), |unit, step| {
+            for one in hosts[unit].consul_instances() {
+                step.scan(1);
+                if has_port_tag.get(one.definition()) == Some(&false) {
+                    continue;
+                }
+                step.spend(read.filter.cost());
+                let endpoint = one.endpoint();
+                if read.filter.selects_instance(one.host(), &endpoint, context) {
+                    let own = &endpoint.service.tags;
+                    has_port_tag.insert(one.definition().clone(), own.keys().any(|name| is_port_tag(name)));
+                    ServiceName(one.service().0.to_owned()).entry(by_name).extend(tags::list(own));
+                }
+            }
+        });
+        if !is_complete {
+            return false;
+        }
+
+        if !by_name.is_empty() {
+            has_port_tag.clear();
+            sorted.extend(std::mem::take(by_name).into_iter().map(|(name, tags)| (name.0, tags)));
+            sorted.stable_sort_by(|one, other| one.0.cmp(&other.0));
+        }
+        let close = if read.is_pretty { "}\n" } else { "}" };
+        step.json(Frame { open: "{", close, ..Frame::array(read.is_pretty) }, sorted.len(), |unit, step| {
+            let (name, tags) = &sorted[unit];
+            step.scan(tags.len());
+            step.member(name, tags);
+        })
+    }
+}
+
+/// Adds what one host contributes to a list of nodes, instances or checks.
+fn push_host(host: &Provider, read: &Read, context: Context<'_>, step: &mut Step) {
+    let (member, cost) = (&host.member, read.filter.cost());
+    match &read.resource {
         Resource::Service(name) | Resource::ServiceHealth(name) | Resource::ServiceChecks(name) => {
-            let all = hosts.iter().flat_map(|host| host.consul_instances());
-            for one in all.filter(|one| one.service().is(&name.0)) {
-                push_instance(one, read, context, &mut array);
+            step.scan(host.len());
+            for one in host.consul_instances().filter(|one| one.service().is(&name.0)) {
+                step.spend(cost);
+                push_instance(one, read, context, step);
             }
         }
         Resource::NodeChecks(_) | Resource::Checks(_) => {
-            for host in &hosts {
-                push_checks(context.node_checks(&host.member), read, &mut array);
-                for endpoint in host.consul_instances().map(Instance::endpoint) {
-                    push_checks(context.service_checks(&host.member, &endpoint), read, &mut array);
-                }
+            step.spend(cost * (1 + host.len()));
+            push_checks(context.node_checks(member), read, step);
+            for endpoint in host.consul_instances().map(Instance::endpoint) {
+                push_checks(context.service_checks(member, &endpoint), read, step);
             }
         }
-        Resource::Coordinates | Resource::NodeCoordinate(_) => {
-            for name in hosts.iter().map(|host| &host.member.name) {
-                if let Some(coordinate) = cx.node.coordinate(name).map(json::coordinate) {
-                    array.push(&json!({"Node": name.to_string(), "Segment": "", "Coord": coordinate}));
-                }
+        _ => {
+            let node = context.node(member);
+            step.spend(cost);
+            if read.filter.selects(Element { node: Some(&node), ..Element::default() }) {
+                step.element(&node);
             }
         }
     }
-    array.finish()
 }
 
 /// Whether Consul would answer with status 404. It does so only for the coordinate of a node.
@@ -220,7 +346,7 @@ fn hosts(Read { resource, filter, .. }: &Read, index: &Index, cx: &Cx<'_>) -> Ve
 }
 
 /// Adds what one instance contributes to a response about its service.
-fn push_instance(one: Instance<'_>, read: &Read, context: Context<'_>, array: &mut Array) {
+fn push_instance(one: Instance<'_>, read: &Read, context: Context<'_>, step: &mut Step) {
     let (member, endpoint, filter) = (one.host(), one.endpoint(), &read.filter);
     // Consul's `passing` also leaves out an instance with a warning.
     let is_passing = one.health.gets_traffic() && endpoint.verdict().0 == Status::Passing;
@@ -228,30 +354,30 @@ fn push_instance(one: Instance<'_>, read: &Read, context: Context<'_>, array: &m
         return;
     }
     if let Resource::ServiceChecks(_) = read.resource {
-        return push_checks(context.service_checks(member, &endpoint), read, array);
+        return push_checks(context.service_checks(member, &endpoint), read, step);
     }
 
     let (node, service) = (context.node(member), context.service(member, &endpoint));
     if let Resource::Service(_) = read.resource {
         if filter.selects(Element { node: Some(&node), service: Some(&service), checks: &[] }) {
-            array.push(&Context::catalog_entry(&node, &service));
+            step.element(&Context::catalog_entry(&node, &service));
         }
         return;
     }
 
     let checks = [context.node_checks(member), context.service_checks(member, &endpoint)].concat();
     if filter.selects(Element { node: Some(&node), service: Some(&service), checks: &checks }) {
-        array.push(&Entry { node, service, checks });
+        step.element(&Entry { node, service, checks });
     }
 }
 
-fn push_checks(checks: Vec<Check<'_>>, read: &Read, array: &mut Array) {
+fn push_checks(checks: Vec<Check<'_>>, read: &Read, step: &mut Step) {
     for check in checks {
         let has_other_status =
             matches!(read.resource, Resource::Checks(Some(status)) if status != check.status);
         let element = Element { checks: std::slice::from_ref(&check), ..Element::default() };
         if !has_other_status && read.filter.selects(element) {
-            array.push(&check);
+            step.element(&check);
         }
     }
 }
@@ -265,31 +391,4 @@ fn node(host: &Provider, read: &Read, context: Context<'_>) -> Value {
     let is_list = matches!(read.resource, Resource::NodeServices(_));
     let services = if is_list { json!(by_id.values().collect::<Vec<_>>()) } else { json!(by_id) };
     json!({"Node": context.node(&host.member), "Services": services})
-}
-
-/// Each service with the tags of all its instances that the filter selects.
-fn services<'a>(
-    hosts: &'a [Arc<Provider>],
-    filter: &Filter,
-    context: Context<'_>,
-) -> SortedMap<&'a str, SortedSet<String>> {
-    let is_selected = |one: &Instance<'_>| {
-        filter.expression.as_ref().is_none_or(|expression| {
-            let endpoint = one.endpoint();
-            let (node, service) = (context.node(one.host()), context.service(one.host(), &endpoint));
-            expression.selects(Element { node: Some(&node), service: Some(&service), checks: &[] })
-        })
-    };
-
-    let mut services = SortedMap::<_, SortedSet<_>>::new();
-    // Replicas share a definition, whose tags are decoded once. Only a tag for Traefik's port can differ among them.
-    let mut has_port_tag = SortedMap::<&Definition, bool>::new();
-    for one in hosts.iter().flat_map(|host| host.consul_instances()) {
-        if has_port_tag.get(&one.definition()) != Some(&false) && is_selected(&one) {
-            let own = one.endpoint().service.tags;
-            has_port_tag.insert(one.definition(), own.keys().any(|name| is_port_tag(name)));
-            one.service().entry(&mut services).extend(tags::list(&own));
-        }
-    }
-    services.into_iter().map(|(name, tags)| (name.0, tags)).collect()
 }

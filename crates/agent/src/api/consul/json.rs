@@ -317,11 +317,11 @@ impl<'a> Context<'a> {
     }
 
     /// An element of `agent/members`. The tags are those from which `consul members` makes its columns.
-    pub(super) fn member(self, member: &Member) -> Value {
+    pub(super) fn member(member: &Member, datacenter: &str) -> Value {
         let (ip, status, member) = (member.addr.ip(), member.status as u8, records::of_member(member));
         json!({
             "Name": member.name.to_string(), "Addr": ip, "Port": member.port,
-            "Tags": {"role": "node", "dc": self.datacenter, "build": VERSION, "vsn": "2", "segment": ""},
+            "Tags": {"role": "node", "dc": datacenter, "build": VERSION, "vsn": "2", "segment": ""},
             "Status": status,
             "ProtocolMin": member.protocol_min, "ProtocolMax": member.protocol_max, "ProtocolCur": member.protocol_cur,
             "DelegateMin": member.delegate_min, "DelegateMax": member.delegate_max, "DelegateCur": member.delegate_cur,
@@ -362,35 +362,6 @@ pub(super) fn encode(value: &impl Serialize, is_pretty: bool) -> Vec<u8> {
     let mut bytes = encoded.expect("keys are strings");
     bytes.extend(is_pretty.then_some(b'\n'));
     bytes
-}
-
-/// An array that is encoded element by element, because a large cluster's would take many times the memory of its text.
-#[derive(Debug, Default)]
-pub(super) struct Array {
-    bytes: Vec<u8>,
-    is_pretty: bool,
-}
-
-impl Array {
-    pub(super) fn new(is_pretty: bool) -> Array {
-        Array { bytes: vec![b'['], is_pretty }
-    }
-
-    pub(super) fn push(&mut self, element: &impl Serialize) {
-        self.bytes.extend((self.bytes.len() > 1).then_some(b','));
-        let encoded = if self.is_pretty {
-            serde_json::to_writer_pretty(&mut self.bytes, element)
-        } else {
-            serde_json::to_writer(&mut self.bytes, element)
-        };
-        encoded.expect("keys are strings");
-    }
-
-    pub(super) fn finish(mut self) -> Vec<u8> {
-        self.bytes.push(b']');
-        self.bytes.extend(self.is_pretty.then_some(b'\n'));
-        self.bytes
-    }
 }
 
 /// Such a check is listed by itself.

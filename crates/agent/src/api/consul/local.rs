@@ -21,9 +21,6 @@ use xxhash_rust::xxh64::xxh64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Local {
     Agent,
-    Members,
-    /// There are no servers, and so no pool of them.
-    WanMembers,
     Services,
     Checks,
     /// The health of the instance with this ID, or of all that have this name.
@@ -78,12 +75,7 @@ pub(super) fn respond(
         Local::Datacenters => json!([context.datacenter]),
         Local::Leader => json!(servers()?.leader_text()),
         Local::Peers => json!(servers()?.peers),
-        Local::WanMembers => json!([]),
         Local::HealthById(_) | Local::HealthByName(_) => return health(what, request, (&own, context), view),
-        Local::Members => {
-            is_known()?;
-            cx.node.members().map(|member| context.member(&member)).collect()
-        }
         Local::Services => {
             let endpoints = endpoints(view)?;
             let mut all: SortedMap<_, _> =
@@ -225,7 +217,7 @@ fn agent(own: &Member, context: Context<'_>, view: View<'_>, cx: &Cx<'_>) -> Val
         },
         "DebugConfig": {"ConnectEnabled": false, "GRPCPort": -1},
         "Coord": cx.node.coordinate(&own.name).map(json::coordinate),
-        "Member": context.member(own),
+        "Member": Context::member(own, context.datacenter),
         "Stats": stats,
         "Meta": context.node(own).meta,
     })

@@ -3,13 +3,13 @@
 //! This file holds the connections and their blocking queries. [`routes`] says what a request means, and [`catalog`] and
 //! [`local`] what it returns. Invariant: a query that waits costs nothing until its own resource changes.
 
-mod cache;
 mod catalog;
 mod events;
 mod filter;
 mod json;
 mod keys;
 mod leader;
+mod lists;
 mod local;
 mod params;
 mod register;
@@ -20,15 +20,15 @@ pub(crate) mod translate;
 mod watches;
 
 pub use self::filter::verify_filter;
-pub(super) use self::store::responses::KeyList;
 
-use self::cache::Cache;
+use self::catalog::Catalog;
 use self::events::{Events, UserEvent};
 use self::leader::Servers;
+use self::lists::{Lists, Members};
 use self::routes::{Next, Query};
 use self::watches::Watches;
 use super::http::permit::Permit;
-use super::http::response::{JSON, Response};
+use super::http::response::Response;
 use super::http::session::{Activity, Incoming, Session, of_largest_account};
 use super::http::transfer::Transfer;
 use crate::cx::Cx;
@@ -44,6 +44,7 @@ use crate::ops::discovery::index::Topic;
 use crate::ops::discovery::readers::Client;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use villein_core::internal::earliest;
 use villein_core::member::Event;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -61,13 +62,15 @@ pub(crate) struct Consul {
     blocked: SortedMap<u64, (Query, Instant)>,
     by_topic: SortedSet<(Topic, u64)>,
     by_timeout: SortedSet<(Instant, u64)>,
+    /// Those of them that are due, and wait for an input with time for their responses.
+    woken: SortedSet<u64>,
     /// The client and the route of each change that the agent has not answered yet.
     changing: SortedMap<u64, (Client, String)>,
     /// The requests that wait for the store.
     asking: SortedMap<u64, store::Call>,
     watches: Watches,
     events: Events,
-    cache: Cache,
+    lists: Lists,
     /// Time at which idle connections and absent readers are looked for.
     sweep: Option<Instant>,
 }
@@ -93,7 +96,10 @@ impl Consul {
             _ if self.sessions.get_mut(&conn).is_some_and(|session| !session.on_event(event, cx)) => {
                 self.close(conn, from, cx);
             }
-            _ => self.run(conn, from, cx),
+            _ => {
+                self.flush(conn, from, cx);
+                self.run(conn, from, cx);
+            }
         }
     }
 
@@ -149,6 +155,10 @@ impl Consul {
                 Next::Watch(watch) => {
                     self.answer(conn, watch.response(&self.events, from, cx), has_body, from, cx);
                 }
+                Next::Members { is_pretty } => {
+                    let reader = Members::open(is_pretty, &mut self.lists, cx);
+                    self.answer(conn, reader, has_body, from, cx);
+                }
                 Next::Fire(event) => {
                     self.changing.insert(conn, origin());
                     cx.command(ReplyTo::Client(client, RequestKind::Event), self.events.fire(conn, event));
@@ -190,24 +200,25 @@ impl Consul {
 
     fn finish(&mut self, conn: u64, query: Query, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
         let Discovery { index, readers, .. } = &mut *from.discovery;
-        let response = if let Some(reason) = cx.stale_services() {
+        let response: Transfer = if let Some(reason) = cx.stale_services() {
             if let Some(subscription) = query.subscription {
                 readers.on_refused(subscription, conn, cx.clock.now);
             }
             // After an error, clients keep their lists. After an empty list, they drop everything.
-            refuse(503, reason.text())
+            refuse(503, reason.text()).into()
         } else if catalog::is_missing(&query.read, index, cx) {
             refuse(
                 404,
                 "this agent has no coordinate of that node: it is no member, or has not been probed yet",
             )
+            .into()
         } else {
-            let current = index.of(&query.topic);
-            let body = self.cache.get(&query.read, current, || catalog::render(&query.read, index, cx));
+            let mut transfer = Transfer::from(Catalog::open(&query.read, index, &mut self.lists, cx));
             if let Some(subscription) = query.subscription {
                 readers.on_read(subscription, conn, index, cx.clock.now);
             }
-            with_index(Response::new(JSON, body), current)
+            transfer.response = with_index(transfer.response, index.of(&query.topic));
+            transfer
         };
         self.answer(conn, response, query.has_body, from, cx);
     }
@@ -216,6 +227,7 @@ impl Consul {
         let (query, until) = self.blocked.remove(&conn)?;
         self.by_topic.remove(&(query.topic.clone(), conn));
         self.by_timeout.remove(&(until, conn));
+        self.woken.remove(&conn);
         Some(query)
     }
 
@@ -228,7 +240,8 @@ impl Consul {
                 let lacks_leader = answer.is_read
                     && Servers::of_store(from.view, cx).is_some_and(|servers| servers.leader.is_none());
                 let outcome = cx.buffers.admit(answer, |key| call.shows_value(key));
-                self.answer(conn, call.response(&outcome, !lacks_leader), call.has_body, from, cx);
+                let response = call.response(&outcome, !lacks_leader, &mut self.lists);
+                self.answer(conn, response, call.has_body, from, cx);
                 return self.run(conn, from, cx);
             }
             Outcome::Node(_, reply) => {
@@ -283,18 +296,38 @@ impl Consul {
                 let why =
                     "Permission denied: a reload of the agent has withdrawn this access: use a current token";
                 session.is_last = true;
-                session.answer(refuse(403, why).into(), has_body, cx);
+                session.answer(refuse(403, why).into(), has_body);
+                session.flush(&mut self.lists, cx);
             }
             self.close(conn, from, cx);
         }
     }
 
-    /// Answers the queries whose resource has changed or whose time is over, and closes idle connections.
-    pub(crate) fn on_tick(&mut self, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
-        let now = cx.clock.now;
-        if self.deadline(from.discovery).is_none_or(|due| due > now) {
-            return;
+    /// Answers the queries whose resource has changed or whose time is over, and continues the lists that wait for their turn.
+    pub(crate) fn on_tick(&mut self, is_tick: bool, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        // The queries of one change come before those of the next, so that none of them starves.
+        if self.woken.is_empty() && self.wake_deadline(from.discovery).is_some_and(|due| due <= cx.clock.now)
+        {
+            self.wake(from, cx);
         }
+        while self.lists.has_time()
+            && let Some(conn) = self.woken.pop_first()
+        {
+            let query = self.unblock(conn).expect("a woken query is still blocked");
+            self.finish(conn, query, from, cx);
+            self.run(conn, from, cx);
+        }
+
+        while is_tick && let Some(conn) = self.lists.next_turn() {
+            self.flush(conn, from, cx);
+            self.run(conn, from, cx);
+        }
+        self.lists.end_input(cx.clock.now);
+    }
+
+    /// Finds the queries that are due, and closes idle connections.
+    fn wake(&mut self, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        let now = cx.clock.now;
         for (conn, watch) in self.watches.take_due(&self.events, from, cx) {
             self.answer(conn, watch.response(&self.events, from, cx), watch.has_body, from, cx);
             self.run(conn, from, cx);
@@ -302,7 +335,7 @@ impl Consul {
 
         let index = &mut from.discovery.index;
         let changed = index.take_changed(cx);
-        let mut due: Vec<u64> = self.by_timeout.range(..=(now, u64::MAX)).map(|(_, conn)| *conn).collect();
+        self.woken.extend(self.by_timeout.range(..=(now, u64::MAX)).map(|(_, conn)| *conn));
         let watchers = |topic: Topic| self.by_topic.range((topic.clone(), 0)..=(topic, u64::MAX));
         let woken: Vec<_> = if changed.has_all {
             self.by_topic.iter().collect()
@@ -312,25 +345,24 @@ impl Consul {
         // A query that has arrived since the change is up to date.
         let woken =
             woken.into_iter().filter(|(topic, conn)| self.blocked[conn].0.index != Some(index.of(topic)));
-        due.extend(woken.map(|(_, conn)| *conn));
+        self.woken.extend(woken.map(|(_, conn)| *conn));
         if self.sweep.take_if(|at| *at <= now).is_some() {
             from.discovery.sweep(cx);
             self.sweep =
                 (!self.sessions.is_empty() || !from.discovery.readers.is_empty()).then_some(now + HTTP_SWEEP);
-            self.cache.sweep();
             let idle = self.sessions.values().filter(|session| session.is_idle(now));
             for conn in idle.map(|session| session.conn).collect::<Vec<_>>() {
                 self.close(conn, from, cx);
             }
         }
-        let due: Vec<_> = due.into_iter().filter_map(|conn| Some((conn, self.unblock(conn)?))).collect();
-        for (conn, query) in due {
-            self.finish(conn, query, from, cx);
-            self.run(conn, from, cx);
-        }
     }
 
     pub(crate) fn deadline(&self, discovery: &Discovery) -> Option<Instant> {
+        let woken = (!self.woken.is_empty()).then_some(Instant::ORIGIN);
+        earliest([woken, self.wake_deadline(discovery), self.lists.deadline()])
+    }
+
+    fn wake_deadline(&self, discovery: &Discovery) -> Option<Instant> {
         let watched = self
             .by_timeout
             .first()
@@ -369,7 +401,14 @@ impl Consul {
         from: &mut Sources<'_>,
         cx: &mut Cx<'_>,
     ) {
-        if self.sessions.get_mut(&conn).is_some_and(|session| session.answer(response.into(), has_body, cx)) {
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.answer(response.into(), has_body);
+            self.flush(conn, from, cx);
+        }
+    }
+
+    fn flush(&mut self, conn: u64, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
+        if self.sessions.get_mut(&conn).is_some_and(|session| session.flush(&mut self.lists, cx)) {
             self.close(conn, from, cx);
         }
     }

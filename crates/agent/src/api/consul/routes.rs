@@ -2,6 +2,7 @@
 
 use super::catalog::{Read, Resource};
 use super::events::UserEvent;
+use super::json::encode;
 use super::local::{self, Local};
 use super::watches::{Subject, Watch};
 use super::{Sources, done, params, refuse, register, store};
@@ -9,7 +10,7 @@ use crate::api::access::Need;
 use crate::api::http::access;
 use crate::api::http::permit::Right;
 use crate::api::http::request::{Method, Request};
-use crate::api::http::response::Response;
+use crate::api::http::response::{JSON, Response};
 use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
@@ -34,6 +35,10 @@ pub(super) enum Next {
     Answer(Response),
     Read(Query),
     Watch(Watch),
+    /// List the members.
+    Members {
+        is_pretty: bool,
+    },
     /// Answer when the node has fired this.
     Fire(UserEvent),
     /// Answer when the agent has applied this.
@@ -51,7 +56,9 @@ impl Next {
             Next::Store(ask, call) if !call.grant.is_empty() => {
                 Some(Right::Keys(call.grant.used_by(&ask.request)))
             }
-            Next::Answer(_) | Next::Read(_) | Next::Watch(_) | Next::Store(..) => Some(Right::Catalog),
+            Next::Answer(_) | Next::Read(_) | Next::Watch(_) | Next::Members { .. } | Next::Store(..) => {
+                Some(Right::Catalog)
+            }
         }
     }
 }
@@ -73,6 +80,7 @@ pub(super) struct Query {
 enum Route {
     Cluster(Resource),
     Local(Local),
+    Members,
     /// The instance of this host with this ID.
     Service(String),
     ListEvents,
@@ -119,7 +127,7 @@ fn route(path: &[&str]) -> Option<(Route, &'static [&'static str])> {
         ["status", "leader"] => (Route::Local(Local::Leader), &[]),
         ["status", "peers"] => (Route::Local(Local::Peers), &[]),
         ["agent", "self"] => (Route::Local(Local::Agent), &[]),
-        ["agent", "members"] => (Route::Local(Local::Members), &["wan"]),
+        ["agent", "members"] => (Route::Members, &["wan"]),
         ["agent", "services"] => (Route::Local(Local::Services), &["filter"]),
         ["agent", "checks"] => (Route::Local(Local::Checks), &["filter"]),
         ["agent", "maintenance"] => (Route::Maintenance(None), &["enable", "reason"]),
@@ -209,8 +217,10 @@ pub(super) fn next(
         None => refuse(404, "no such endpoint in Villein's Consul API"),
     })?;
     authorize(&route, request, peer, cx)?;
-    let is_read =
-        matches!(route, Route::Cluster(_) | Route::Local(_) | Route::Service(_) | Route::ListEvents);
+    let is_read = matches!(
+        route,
+        Route::Cluster(_) | Route::Local(_) | Route::Members | Route::Service(_) | Route::ListEvents
+    );
     check_method(is_read, request.method)?;
     params::check(request, parameters, cx)?;
     follow(route, request, body, (client, peer), from, cx)
@@ -221,7 +231,9 @@ fn authorize(route: &Route, request: &Request, peer: SocketAddr, cx: &Cx<'_>) ->
     match route {
         // Clients send no token there even if they have one, and learn only a few addresses.
         Route::Local(Local::Leader | Local::Peers) => Ok(()),
-        Route::Cluster(_) | Route::Local(_) | Route::Service(_) => permit(Need::Read, request, peer, cx),
+        Route::Cluster(_) | Route::Local(_) | Route::Members | Route::Service(_) => {
+            permit(Need::Read, request, peer, cx)
+        }
         Route::ListEvents => access::check_events(request, peer, cx.settings).map_err(|why| denied(&why)),
         Route::FireEvent => permit(Need::Change, request, peer, cx).map_err(|_| {
             denied("an event runs handlers on all hosts, so it needs rpc_auth or the Unix socket")
@@ -269,9 +281,8 @@ fn follow(
     let invalid = |why: String| refuse(400, &why);
     Ok(match route {
         Route::Cluster(resource) => Next::Read(query(resource, request, peer, cx)?),
+        Route::Members => members(request, cx),
         Route::Local(what) => {
-            let is_wan = request.parameter("wan").is_some_and(|value| !value.is_empty());
-            let what = if is_wan { Local::WanMembers } else { what };
             let filter = local::expression(&what, request)?;
             // That an instance is missing or unhealthy is an answer, and no refusal.
             Next::Answer(
@@ -311,6 +322,18 @@ fn follow(
             Next::Change(Effect::Maintenance(client, maintenance))
         }
     })
+}
+
+fn members(request: &Request, cx: &Cx<'_>) -> Next {
+    let is_pretty = request.parameter("pretty").is_some();
+    // There are no servers, and so no pool of them.
+    if request.parameter("wan").is_some_and(|value| !value.is_empty()) {
+        return Next::Answer(Response::new(JSON, encode(&[(); 0], is_pretty)));
+    }
+    match cx.stale_services() {
+        Some(reason) => Next::Answer(refuse(503, reason.text())),
+        None => Next::Members { is_pretty },
+    }
 }
 
 fn watch(subject: Subject, wait: Duration, request: &Request) -> Next {

@@ -7,7 +7,7 @@
 pub(super) mod access;
 mod chunks;
 mod event_log;
-mod member_list;
+mod lists;
 mod metrics;
 pub(super) mod permit;
 mod query;
@@ -15,11 +15,12 @@ pub(crate) mod records;
 pub(super) mod request;
 pub(super) mod response;
 mod routes;
-mod services;
 pub(super) mod session;
 pub(super) mod transfer;
 
 use self::event_log::EventLog;
+use self::lists::Lists;
+use self::lists::members::{self, State};
 use self::permit::{Permit, Right};
 use self::request::Request;
 use self::response::{JSON, Response, begin_stream, refuse};
@@ -36,7 +37,7 @@ use crate::ops::{View, status};
 use serde_json::{Map, Value};
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
-use villein_core::internal::{held_members, holds_member_events};
+use villein_core::internal::{earliest, held_members, holds_member_events};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
@@ -49,7 +50,7 @@ use villein_sorted::internal::SortedMap;
 pub(crate) struct Http {
     sessions: SortedMap<u64, Session>,
     journal: Option<EventLog>,
-    state: member_list::State,
+    lists: Lists,
     /// Whether a session may have members in [`Session::ahead`].
     is_ahead: bool,
     queries: SortedMap<QueryKey, u64>,
@@ -66,7 +67,10 @@ impl Http {
             _ if self.sessions.get_mut(&conn).is_some_and(|session| !session.on_event(event, cx)) => {
                 self.close(conn, cx);
             }
-            _ => self.run(conn, view, cx),
+            _ => {
+                self.flush(conn, cx);
+                self.run(conn, view, cx);
+            }
         }
     }
 
@@ -100,7 +104,7 @@ impl Http {
             };
             session.count_token(&request, cx);
             session.permit = Some(Permit::new(&request, Right::Native(routes::need(&request))));
-            let next = routes::next(&request, &body, session.peer, view, cx);
+            let next = routes::next(&request, &body, session.peer, &mut self.lists, view, cx);
             self.begin(conn, &request, next, cx);
         }
     }
@@ -129,7 +133,7 @@ impl Http {
             }
             Next::Services(selection) => {
                 session.doing =
-                    Activity::Looking { has_body: request.wants_body(), services: Some(selection) };
+                    Activity::Looking { has_body: request.wants_body(), services: Some(selection.into()) };
                 let body = AnyRequest::Status(StatusOf::default());
                 cx.emit(Effect::Request(Box::new(crate::cx::request::Request {
                     id,
@@ -159,14 +163,15 @@ impl Http {
         let state = sequel.as_ref().is_none_or(|sequel| !sequel.is_whole).then(|| {
             let id = sequel.as_ref().map_or(journal.last_id(), |sequel| &sequel.after);
             let recent = if sequel.is_some() { Vec::new() } else { journal.recent() };
-            self.state.record(id, since.is_some(), &recent, cx)
+            members::state(id, since.is_some(), &recent, &mut self.lists, cx)
         });
         session.doing = Activity::Streaming { for_browser: *for_browser };
-        if state.is_some() {
+        if let Some(state) = state {
             session.ahead = held_members(cx.node).map(|name| (name.into(), cx.node.member(name))).collect();
             self.is_ahead |= !session.ahead.is_empty();
+            self.send_state(conn, state, cx);
         }
-        for record in state.into_iter().chain(sequel.into_iter().flat_map(|sequel| sequel.records)) {
+        for record in sequel.into_iter().flat_map(|sequel| sequel.records) {
             self.send(conn, &record, cx);
         }
     }
@@ -183,8 +188,8 @@ impl Http {
         });
         for conn in misled.collect::<Vec<_>>() {
             let Some(journal) = &self.journal else { return };
-            let record = self.state.record(journal.last_id(), false, &[], cx);
-            self.send(conn, &record, cx);
+            let state = members::state(journal.last_id(), false, &[], &mut self.lists, cx);
+            self.send_state(conn, state, cx);
         }
     }
 
@@ -220,10 +225,38 @@ impl Http {
         }
     }
 
+    /// Sends a stream the record with all members. Later records wait behind it.
+    fn send_state(&mut self, conn: u64, State { head, members }: State, cx: &mut Cx<'_>) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let (head, end): (_, &[u8]) = match session.doing {
+            Activity::Streaming { for_browser: true } => (event_source_fields(&head).into_bytes(), b"\n\n"),
+            _ => (head, b"\n"),
+        };
+
+        session.stream_list(Transfer::in_record(head, members, end));
+        self.flush(conn, cx);
+    }
+
     fn answer(&mut self, conn: u64, answer: impl Into<Transfer>, has_body: bool, cx: &mut Cx<'_>) {
-        if self.sessions.get_mut(&conn).is_some_and(|session| session.answer(answer.into(), has_body, cx)) {
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.answer(answer.into(), has_body);
+            self.flush(conn, cx);
+        }
+    }
+
+    fn flush(&mut self, conn: u64, cx: &mut Cx<'_>) {
+        if self.sessions.get_mut(&conn).is_some_and(|session| session.flush(&mut self.lists, cx)) {
             self.close(conn, cx);
         }
+    }
+
+    /// Continues the lists that wait for their turn. The last call of each input.
+    pub(crate) fn continue_lists(&mut self, is_tick: bool, view: View<'_>, cx: &mut Cx<'_>) {
+        while is_tick && let Some(conn) = self.lists.next_turn() {
+            self.flush(conn, cx);
+            self.run(conn, view, cx);
+        }
+        self.lists.end_input(cx.clock.now);
     }
 
     /// Sends a client the response to the request that it waits for.
@@ -232,7 +265,7 @@ impl Http {
             Outcome::Node(_, reply) => return self.on_reply(conn, &reply, view, cx),
             Outcome::Status(status) => match self.sessions.get(&conn).map(|session| &session.doing) {
                 Some(Activity::Looking { services: Some(selection), .. }) => {
-                    selection.respond(Some(status), view, cx)
+                    selection.respond(Some(&status), &mut self.lists, view, cx)
                 }
                 _ => Response::new(JSON, status::json(&status).into_bytes()).into(),
             },
@@ -338,7 +371,6 @@ impl Http {
         if self.sweep.take_if(|at| *at <= cx.clock.now).is_none() {
             return;
         }
-        self.state.tend(cx);
         let silent = |session: &Session| cx.clock.now.since(session.active_at);
         let idle = self.sessions.values().filter(|session| session.is_idle(cx.clock.now));
         let idle: Vec<u64> = idle.map(|session| session.conn).collect();
@@ -357,7 +389,7 @@ impl Http {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.sweep
+        earliest([self.sweep, self.lists.deadline()])
     }
 
     /// Closes all connections and keeps the journal, before the process ends.
@@ -392,11 +424,16 @@ impl Http {
 
 /// A record as an `EventSource` reads it: with its identifier, so that the browser can go on after a pause.
 fn for_browser(record: &[u8]) -> Vec<u8> {
-    let text = String::from_utf8_lossy(record);
-    let text = text.trim_end();
-    if text.is_empty() {
+    let record = record.trim_ascii_end();
+    if record.is_empty() {
         return b":\n\n".to_vec();
     }
+    format!("{}\n\n", event_source_fields(record)).into_bytes()
+}
+
+/// The lines for a record, or for its beginning.
+fn event_source_fields(record: &[u8]) -> String {
+    let text = String::from_utf8_lossy(record);
     let id = text.strip_prefix("{\"id\":\"").and_then(|rest| rest.split('"').next()).unwrap_or_default();
-    format!("id: {id}\ndata: {text}\n\n").into_bytes()
+    format!("id: {id}\ndata: {text}")
 }

@@ -14,10 +14,14 @@ use serde_json::{Map, Value, json};
 use villein_core::Node;
 use villein_core::member::{Event, Member};
 
-/// A member with its round trip from this node.
-pub(super) fn member(member: &Member, node: &Node, from: &[u8]) -> Value {
-    let distance = || Some(node.coordinate(from)?.distance(node.coordinate(&member.name)?));
-    let rtt_ms = distance().map(|rtt| (rtt.as_secs_f64() * 1e6).round() / 1e3);
+/// The estimated round trip between two members.
+pub(super) fn rtt_ms(from: &[u8], to: &[u8], node: &Node) -> Option<f64> {
+    let rtt = node.coordinate(from)?.distance(node.coordinate(to)?);
+    Some((rtt.as_secs_f64() * 1e6).round() / 1e3)
+}
+
+/// A member with its round trip.
+pub(super) fn member(member: &Member, rtt_ms: Option<f64>) -> Value {
     let mut object = members::object(&records::of_member(member));
     object.insert("rtt_ms".to_owned(), json!(rtt_ms));
     Value::Object(object)
@@ -28,7 +32,8 @@ pub(super) fn event(event: &Event, clock: Clock, node: &Node) -> Option<Map<Stri
     let mut record = Map::new();
     let (kind, rest) = match event {
         Event::Members { kind, members } => {
-            let all = members.iter().map(|gone| member(gone, node, node.name())).collect();
+            let all =
+                members.iter().map(|gone| member(gone, rtt_ms(node.name(), &gone.name, node))).collect();
             (kind.name(), vec![("members", Value::Array(all))])
         }
         Event::User { name, payload, .. } => ("user", named(name, payload.as_deref())),

@@ -115,7 +115,7 @@ fn head(status: u16, kind: &str, headers: &[&str], is_last: bool, out: &mut Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::http::transfer::Transfer;
+    use crate::api::http::transfer::{Framing, Transfer};
 
     #[test]
     fn answers_have_their_length_and_streams_have_chunks() {
@@ -125,9 +125,8 @@ mod tests {
             unix_seconds: 784_111_777,
             offset_seconds: 3600,
         };
-        let transfer = Transfer::from(refuse(401, "no \"token\""));
-        transfer.write_head(true, true, clock, &mut out);
-        assert!(transfer.write_piece(true, &mut out).is_none());
+        let mut transfer = Transfer::from(refuse(401, "no \"token\""));
+        assert!(transfer.write_own(Framing { in_chunks: true, is_last: true, clock }, &mut out));
         let text = String::from_utf8(out).expect("it is text");
         assert!(text.starts_with("HTTP/1.1 401 Unauthorized\r\n") && text.contains("Connection: close\r\n"));
         assert!(text.contains("Date: Sun, 06 Nov 1994 08:49:37 GMT\r\nContent-Length: 25\r\n"), "{text}");

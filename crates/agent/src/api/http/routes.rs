@@ -1,32 +1,26 @@
 //! The routes: what each path answers.
 
+use super::lists::services::Selection;
+use super::lists::{Lists, members, targets};
 use super::query::PendingQuery;
-use super::records::{self, line};
+use super::records::line;
 use super::request::{Method, Request};
 use super::response::{JSON, Response, refuse};
-use super::services::Selection;
 use super::transfer::Transfer;
 use super::{access, metrics};
 use crate::api::access::Need;
 use crate::config::entry::registration_json::from_json;
 use crate::cx::Cx;
-use crate::model::filter::Filter;
-use crate::model::https;
 use crate::ops::View;
-use crate::render::selector::{Choice, choose, omit_expelled};
-use crate::render::{Form, OWN_PORT, prometheus};
 use crate::text::gojson::Object;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 use std::net::SocketAddr;
-use villein_core::Node;
 use villein_core::command::{Command, QueryParams};
-use villein_core::internal::barred;
 use villein_core::text::Text;
 use villein_rpc::internal::Voters;
 use villein_rpc::internal::{AnyRequest, Deregister, DutyList, Register};
-use villein_rpc::request::{MemberFilter, StatusOf};
+use villein_rpc::request::StatusOf;
 use villein_rpc::response::Stats;
-use villein_sorted::internal::StableSort;
 
 /// The web UI as one document, so that it needs no further routes and no token before it can ask for one.
 const PAGE: &str = concat!(
@@ -112,6 +106,7 @@ pub(super) fn next(
     request: &Request,
     body: &[u8],
     peer: SocketAddr,
+    lists: &mut Lists,
     view: View<'_>,
     cx: &mut Cx<'_>,
 ) -> Next {
@@ -146,11 +141,7 @@ pub(super) fn next(
             let is_open = request.accept.contains("application/openmetrics-text");
             Ok(Response::new(metrics::KINDS[usize::from(is_open)], metrics::text(is_open, view, cx)))
         }
-        ["v1", "members"] => {
-            let node = cx.node;
-            let body = cx.member_cache.chosen(&request.query, || members(request, node));
-            body.map(|body| Response::new(JSON, body))
-        }
+        ["v1", "members"] => return list(members::matching(request, lists, cx).map(Transfer::from)),
         ["v1", "status"] => match request.parameter("node") {
             Some(node) if node.is_empty() => Err("node is empty: omit it for the whole cluster".to_owned()),
             node => {
@@ -158,15 +149,17 @@ pub(super) fn next(
                 return forward(AnyRequest::Status(StatusOf { node, gone: false }));
             }
         },
-        ["v1", "targets"] => targets(request, cx),
+        ["v1", "targets"] => return list(targets::respond(request, lists, cx)),
         ["v1", "info"] => return forward(AnyRequest::Stats),
         ["v1", "voters"] => return forward(AnyRequest::Voters),
         ["v1", "duties"] if cx.lacks_leases() => Ok(duties(&DutyList::default(), cx)),
         ["v1", "duties"] => return forward(AnyRequest::Duties),
-        ["v1", "coordinates"] => coordinates(cx),
+        ["v1", "coordinates"] => return Next::List(members::coordinates(request, lists, cx).into()),
         ["v1", "events"] => return stream(request),
         ["v1", kind, ""] => Err(format!("the name is missing: use /v1/{kind}/NAME")),
-        ["v1", "services", ref name @ ..] => return services(name.first().copied(), request, view, cx),
+        ["v1", "services", ref name @ ..] => {
+            return services(name.first().copied(), request, lists, view, cx);
+        }
         ["v1", "events", _] => return fire(request, body),
         ["v1", "instances", id] => return registration(id, method, body).map_or_else(invalid, forward),
         _ => {
@@ -241,68 +234,14 @@ fn health(is_healthy: bool, text: &str, cx: &Cx<'_>) -> Response {
     }
 }
 
-/// The expressions of a request that choose members.
-fn filter(request: &Request, status: &str) -> Result<Filter, String> {
-    let mut filter = MemberFilter { status: status.into(), ..MemberFilter::default() };
-    if let Some(status) = request.parameter("status") {
-        filter.status = status.clone();
-    }
-    filter.name = request.parameter("name").cloned().unwrap_or_default();
-    for tag in request.parameters("tag") {
-        let at = tag.iter().position(|&byte| byte == b'=').filter(|&at| at > 0);
-        let at = at.ok_or_else(|| format!("tag={tag}: expected tag=NAME=EXPRESSION"))?;
-        filter.tags.insert(Text::from(&tag[..at]), Text::from(&tag[at + 1..]));
-    }
-    let filter = Filter::new(&filter)?;
-    if filter.can_match() {
-        Ok(filter)
-    } else {
-        Err("status must be alive, leaving, left or failed".to_owned())
-    }
+fn list(result: Result<Transfer, String>) -> Next {
+    result.map_or_else(invalid, Next::List)
 }
 
-fn members(request: &Request, node: &Node) -> Result<Vec<u8>, String> {
-    let filter = filter(request, "")?;
-    let near = request.parameter("near");
-    let from: &[u8] = match near {
-        Some(name) if node.coordinate(name).is_none() => {
-            return Err(format!("near={name}: this member has no network coordinates"));
-        }
-        Some(name) => name,
-        None => node.name(),
-    };
-    let chosen = filter.members(node);
-    let mut members: Vec<Value> = chosen.map(|member| records::member(&member, node, from)).collect();
-    if near.is_some() {
-        let distance = |member: &Value| member["rtt_ms"].as_f64().unwrap_or(f64::INFINITY);
-        members.stable_sort_by(|one, other| distance(one).total_cmp(&distance(other)));
-    }
-    Ok(line(&json!({"members": members})))
-}
-
-fn targets(request: &Request, cx: &mut Cx<'_>) -> Result<Response, String> {
-    let service = request.parameter("service");
-    let port = match request.parameter("port") {
-        None if service.is_some() => Some(OWN_PORT),
-        port => port.and_then(|port| port.to_string().parse().ok()).filter(|port| *port > 0),
-    };
-    let port = port.ok_or("the port to scrape is missing or invalid: add port=9100 or service=NAME")?;
-    let choice =
-        Choice::with(filter(request, "alive|failed")?, service).map_err(|why| format!("service {why}"))?;
-    if let Some(reason) = cx.stale_services() {
-        // After an error Prometheus keeps its targets. A shorter list would resolve alerts.
-        return Ok(refuse(503, reason.text()));
-    }
-    let form = Form::Prometheus { port };
-    let mut chosen = choose(&choice, &form, &cx.member_cache.records(cx.node), cx.services, |_| None);
-    omit_expelled(&mut chosen, &form, barred(cx.node));
-    Ok(Response::new(JSON, prometheus::render(&chosen.members, port, &https::listeners(cx.services)).bytes))
-}
-
-fn services(name: Option<&str>, request: &Request, view: View<'_>, cx: &mut Cx<'_>) -> Next {
+fn services(name: Option<&str>, request: &Request, lists: &mut Lists, view: View<'_>, cx: &Cx<'_>) -> Next {
     match Selection::parse(name, request) {
         Ok(selection) if selection.wants_reasons => Next::Services(selection),
-        Ok(selection) => Next::List(selection.respond(None, view, cx)),
+        Ok(selection) => Next::List(selection.respond(None, lists, view, cx)),
         Err(why) => Next::Answer(refuse(400, &why)),
     }
 }
@@ -325,20 +264,4 @@ pub(super) fn info(stats: Stats) -> Response {
         (name.to_string(), values)
     });
     Response::new(JSON, line(&Value::Object(sections.collect())))
-}
-
-fn coordinates(cx: &mut Cx<'_>) -> Result<Response, String> {
-    let node = cx.node;
-    let known = node.members().filter_map(|member| {
-        let coordinate = node.coordinate(&member.name)?;
-        let place =
-            json!({"vec": coordinate.vec, "height": coordinate.height, "adjustment": coordinate.adjustment});
-        Some((member.name.to_string(), place))
-    });
-    // Every page asks for them when it opens. No list of members has such a parameter.
-    let key = [("coordinates".into(), Text::default())];
-    let body = cx
-        .member_cache
-        .chosen(&key, || Ok(line(&json!({"coordinates": known.collect::<Map<String, Value>>()}))))?;
-    Ok(Response::new(JSON, body))
 }

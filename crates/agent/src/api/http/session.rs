@@ -5,13 +5,14 @@
 
 use super::access;
 use super::chunks::{Chunks, too_long};
+use super::lists::services::Selection;
 use super::permit::Permit;
 use super::query::PendingQuery;
 use super::request::Request;
 use super::response::{LAST_CHUNK, Response, piece, refuse};
-use super::services::Selection;
-use super::transfer::Transfer;
+use super::transfer::{Framing, Transfer};
 use crate::api::access::Grant;
+use crate::api::listing::{List, Listings};
 use crate::cx::Cx;
 use crate::cx::buffers::trim;
 use crate::io::conn::is_on_socket;
@@ -64,10 +65,15 @@ pub(crate) struct Session {
     pub(crate) ahead: Vec<(Text, Option<Member>)>,
     /// Bytes written since the driver last reported that everything was sent.
     in_flight: usize,
-    backlog: VecDeque<Vec<u8>>,
+    /// The output that waits until the client has read more, and the bytes of it that are encoded.
+    backlog: VecDeque<Output>,
     backlog_bytes: usize,
-    /// The rest of a large response, which waits until the client has read more.
-    transfer: Option<Transfer>,
+}
+
+#[derive(Debug)]
+enum Output {
+    Bytes(Vec<u8>),
+    Transfer(Box<Transfer>),
 }
 
 /// Present work of a connection.
@@ -76,7 +82,7 @@ pub(crate) enum Activity {
     /// It reads the next request.
     Reading,
     /// The agent works on a forwarded request. With `services`, its status only supplies the reasons for them.
-    Looking { has_body: bool, services: Option<Selection> },
+    Looking { has_body: bool, services: Option<Box<Selection>> },
     /// An event was given to the node.
     Firing,
     /// Events are wanted, and the journal of the last agent is being read.
@@ -124,11 +130,10 @@ impl Session {
             in_flight: 0,
             backlog: VecDeque::new(),
             backlog_bytes: 0,
-            transfer: None,
         }
     }
 
-    /// Takes data, room or the end of the input. Returns whether the connection stays open.
+    /// Takes data, room or the end of the input. Returns whether the connection stays open, and needs a [`flush`](Session::flush).
     pub(crate) fn on_event(&mut self, event: ConnEvent<'_>, cx: &mut Cx<'_>) -> bool {
         let stays_open = match event {
             ConnEvent::Data(bytes) => {
@@ -144,7 +149,7 @@ impl Session {
             }
             ConnEvent::Drained => {
                 self.in_flight = 0;
-                !self.flush(cx)
+                true
             }
             // A client that has sent its request may close its side and still read the answer.
             ConnEvent::End => {
@@ -164,10 +169,9 @@ impl Session {
             self.backlog.shrink_to_fit();
         }
 
-        let backlog = self.backlog_bytes + self.backlog.capacity() * size_of::<Vec<u8>>();
-        let body = self.transfer.as_ref().map_or(0, |transfer| transfer.response.body.len());
+        let backlog = self.backlog_bytes + self.backlog.capacity() * size_of::<Output>();
         let input = Some(self.input.capacity() + self.chunks.allocated()).filter(|bytes| *bytes > HTTP_HEAD);
-        let output = (!self.has_room()).then_some(self.in_flight + backlog + body);
+        let output = (!self.has_room()).then_some(self.in_flight + backlog);
         let bytes = input.unwrap_or(0) + output.unwrap_or(0);
 
         // Even an equal charge is renewed, because the account changes with the request.
@@ -185,8 +189,8 @@ impl Session {
     /// Ends its charges, because the connection is gone.
     pub(crate) fn release(&self, cx: &mut Cx<'_>) {
         cx.buffers.release(Conn::Http(self.conn));
-        if self.transfer.is_some() {
-            cx.buffers.release_result(Conn::Http(self.conn));
+        if !self.backlog.is_empty() {
+            cx.buffers.release_snapshot(Conn::Http(self.conn), None);
         }
     }
 
@@ -275,8 +279,7 @@ impl Session {
 
     /// Whether it is still being served on a right that the settings no longer give. Its next request is checked anyway.
     pub(crate) fn is_revoked(&self, cx: &Cx<'_>) -> bool {
-        let is_served =
-            !matches!(self.doing, Activity::Reading) || self.transfer.is_some() || !self.backlog.is_empty();
+        let is_served = !matches!(self.doing, Activity::Reading) || !self.backlog.is_empty();
         is_served && self.permit.as_ref().is_some_and(|permit| !permit.is_valid(self.peer, cx.settings))
     }
 
@@ -289,21 +292,15 @@ impl Session {
         }
     }
 
-    /// Answers the present request. Returns whether the connection can be closed now.
-    pub(crate) fn answer(&mut self, transfer: Transfer, has_body: bool, cx: &mut Cx<'_>) -> bool {
-        let mut bytes = Vec::new();
-        transfer.write_head(self.in_chunks, self.is_last, cx.clock, &mut bytes);
-        if has_body {
-            self.transfer = transfer.write_piece(self.in_chunks, &mut bytes);
+    /// Answers the present request, with the next [`flush`](Session::flush).
+    pub(crate) fn answer(&mut self, mut transfer: Transfer, has_body: bool) {
+        if !has_body {
+            transfer.omit_body();
         }
-        if let Some(found) = self.transfer.as_ref().and_then(Transfer::result) {
-            cx.buffers.add_result(Conn::Http(self.conn), self.account, found);
-        }
-        self.write(&bytes, cx);
-        (self.doing, self.closes) = (Activity::Reading, self.is_last);
-        let may_close = self.flush(cx);
-        self.meter(cx);
-        may_close
+        self.backlog_bytes += transfer.response.body.len();
+        self.backlog.push_back(Output::Transfer(transfer.into()));
+        self.doing = Activity::Reading;
+        self.closes = self.is_last;
     }
 
     /// Whether the client has taken too long to read a piece of a response, or to send its next request. One that comes
@@ -345,9 +342,15 @@ impl Session {
             return true;
         }
         self.backlog_bytes += sent.len();
-        self.backlog.push_back(sent);
+        self.backlog.push_back(Output::Bytes(sent));
         self.meter(cx);
         self.backlog_bytes <= HTTP_BACKLOG_BYTES && !self.is_over_allowance(cx)
+    }
+
+    /// Continues a stream with a record that has a list, from the next [`flush`](Session::flush) on.
+    pub(super) fn stream_list(&mut self, record: Transfer) {
+        self.backlog_bytes += record.response.body.len();
+        self.backlog.push_back(Output::Transfer(record.into()));
     }
 
     /// Ends a stream. Returns whether the connection can be closed now.
@@ -357,32 +360,62 @@ impl Session {
             if self.has_room() {
                 self.write(LAST_CHUNK, cx);
             } else {
-                self.backlog.push_back(LAST_CHUNK.to_vec());
+                self.backlog_bytes += LAST_CHUNK.len();
+                self.backlog.push_back(Output::Bytes(LAST_CHUNK.to_vec()));
             }
         }
         self.closes = self.is_last && !self.backlog.is_empty();
         self.is_last && !self.closes
     }
 
-    /// Writes waiting output until the window is full. Returns whether the connection can be closed now.
-    fn flush(&mut self, cx: &mut Cx<'_>) -> bool {
-        while self.in_flight < RPC_WINDOW_BYTES
-            && let Some(bytes) = self.backlog.pop_front()
-        {
-            self.backlog_bytes = self.backlog_bytes.saturating_sub(bytes.len());
-            self.write(&bytes, cx);
+    /// Writes waiting output until the window is full, or a list has to wait for its turn. Returns whether the connection can be
+    /// closed now.
+    pub(crate) fn flush<L: List>(&mut self, listings: &mut Listings<L>, cx: &mut Cx<'_>) -> bool {
+        if self.backlog.is_empty() {
+            return self.closes;
         }
-        while self.has_room()
-            && let Some(transfer) = self.transfer.take()
+
+        let conn = Conn::Http(self.conn);
+        let framing = Framing { in_chunks: self.in_chunks, is_last: self.is_last, clock: cx.clock };
+        while self.in_flight < RPC_WINDOW_BYTES
+            && let Some(output) = self.backlog.front_mut()
         {
             let mut bytes = Vec::new();
-            self.transfer = transfer.write_piece(self.in_chunks, &mut bytes);
-            if self.transfer.is_none() {
-                cx.buffers.release_result(Conn::Http(self.conn));
+            let is_complete = match output {
+                Output::Bytes(waiting) => {
+                    self.backlog_bytes -= waiting.len();
+                    bytes = std::mem::take(waiting);
+                    true
+                }
+                Output::Transfer(transfer) => match &mut transfer.reader {
+                    None => transfer.write_own(framing, &mut bytes),
+                    Some(reader) => {
+                        let Some(piece) = listings.next(self.conn, reader) else { break };
+                        transfer.write_piece(&piece.bytes, piece.is_last, framing, &mut bytes)
+                    }
+                },
+            };
+
+            if is_complete && let Some(Output::Transfer(transfer)) = self.backlog.pop_front() {
+                self.backlog_bytes -= transfer.response.body.len();
+                if let Some(reader) = &transfer.reader {
+                    cx.buffers.release_snapshot(conn, Some(reader.snapshot()));
+                }
             }
-            self.write(&bytes, cx);
+            // A client is not idle while its list is being prepared.
+            self.active_at = cx.clock.now;
+            if !bytes.is_empty() {
+                self.write(&bytes, cx);
+            }
         }
-        self.closes && self.backlog.is_empty() && self.transfer.is_none()
+
+        if let Some(Output::Transfer(transfer)) = self.backlog.front()
+            && let Some(reader) = &transfer.reader
+        {
+            cx.buffers.add_snapshot(conn, self.account, reader.snapshot());
+        }
+        self.meter(cx);
+        self.closes && self.backlog.is_empty()
     }
 }
 

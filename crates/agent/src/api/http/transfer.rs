@@ -1,93 +1,130 @@
-//! A response on its way to a client, in pieces of about [`HTTP_PIECE_BYTES`].
+//! A response on its way to a client, piece by piece.
 //!
-//! A body that is already encoded has a `Content-Length`, and its clients share it. A long list is encoded only as fast as
-//! its client reads, and is sent in chunks. Invariant: a list shows one moment, however long the transfer takes.
+//! A body that is complete with its first piece has a `Content-Length`. A longer list is sent in chunks.
 
 use super::response::{JSON, LAST_CHUNK, Response, piece};
-use super::services::InstanceList;
-use crate::api::consul::KeyList;
+use crate::api::listing::Reader;
 use crate::io::Clock;
-use crate::limits::HTTP_PIECE_BYTES;
+use crate::limits::STEP_BYTES;
 use std::sync::Arc;
-use villein_core::internal::store::kv::Found;
 
 #[derive(Debug)]
 pub(crate) struct Transfer {
-    /// With `rest`, its body is only the first piece.
+    /// With a `reader`, its body is empty, or the beginning of a record.
     pub(crate) response: Response,
-    /// Bytes of that body that have been written.
+    pub(super) reader: Option<Reader>,
+    stage: Stage,
+    /// Bytes of the response's own body that have been written.
     written: usize,
-    rest: Option<Box<List>>,
 }
 
-/// JSON that can be too large to encode at once.
-#[derive(Debug)]
-pub(crate) enum List {
-    Instances(InstanceList),
-    Keys(KeyList),
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Head,
+    /// For the method `HEAD`.
+    HeadOnly,
+    Body,
+    /// The list is a part of a record in a stream, and this end follows it.
+    InRecord(&'static [u8]),
 }
 
-impl List {
-    /// The next piece, which is never empty, and whether it is the last.
-    fn next_piece(&mut self) -> (Vec<u8>, bool) {
-        match self {
-            List::Instances(list) => list.next_piece(),
-            List::Keys(list) => list.next_piece(),
-        }
-    }
+/// What the connection allows.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Framing {
+    pub(super) in_chunks: bool,
+    /// Whether it ends with this response.
+    pub(super) is_last: bool,
+    pub(super) clock: Clock,
 }
 
 impl Transfer {
-    /// The result of the store that it holds until its last piece.
-    pub(super) fn result(&self) -> Option<&Arc<Found>> {
-        match self.rest.as_deref()? {
-            List::Keys(list) => Some(&list.found),
-            List::Instances(_) => None,
+    pub(super) fn in_record(beginning: Vec<u8>, reader: Reader, end: &'static [u8]) -> Transfer {
+        Transfer {
+            response: Response::new(JSON, beginning),
+            reader: Some(reader),
+            stage: Stage::InRecord(end),
+            written: 0,
         }
     }
 
-    pub(super) fn write_head(&self, in_chunks: bool, is_last: bool, clock: Clock, out: &mut Vec<u8>) {
-        let framing = match self.rest {
-            None => &format!("Content-Length: {}\r\n", self.response.body.len()),
-            Some(_) if in_chunks => "Transfer-Encoding: chunked\r\n",
-            // With HTTP/1.0, the body ends with the connection.
-            Some(_) => "",
-        };
-        self.response.write_head(framing, is_last, clock, out);
+    pub(super) fn omit_body(&mut self) {
+        self.stage = Stage::HeadOnly;
     }
 
-    /// Appends the next piece of the body. Returns what remains to be sent.
-    pub(super) fn write_piece(mut self, in_chunks: bool, out: &mut Vec<u8>) -> Option<Transfer> {
-        let unwritten = &self.response.body[self.written..];
-        let is_done = match &mut self.rest {
-            Some(rest) if unwritten.is_empty() => {
-                let (bytes, is_last) = rest.next_piece();
-                piece(&bytes, in_chunks, out);
-                if is_last && in_chunks {
-                    out.extend_from_slice(LAST_CHUNK);
-                }
-                is_last
+    /// Appends the next part of a response that has no reader. Returns whether it is complete.
+    pub(super) fn write_own(&mut self, framing: Framing, out: &mut Vec<u8>) -> bool {
+        let body = &self.response.body;
+        if self.stage != Stage::Body {
+            self.response.write_head(&content_length(body), framing.is_last, framing.clock, out);
+        }
+        if std::mem::replace(&mut self.stage, Stage::Body) == Stage::HeadOnly {
+            return true;
+        }
+
+        let end = body.len().min(self.written + STEP_BYTES);
+        out.extend_from_slice(&body[self.written..end]);
+        self.written = end;
+        end == body.len()
+    }
+
+    /// Appends a piece that its reader has got. Returns whether the response is complete.
+    pub(super) fn write_piece(
+        &mut self,
+        bytes: &[u8],
+        is_last: bool,
+        framing: Framing,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        // An empty chunk would end the body.
+        if bytes.is_empty() && !is_last {
+            return false;
+        }
+
+        let mut in_chunks = framing.in_chunks;
+        if let Stage::InRecord(end) = self.stage {
+            // A short record stays one chunk, which simple clients read as a line.
+            let beginning = &self.response.body[self.written..];
+            self.written = self.response.body.len();
+            piece(&[beginning, bytes, if is_last { end } else { &[] }].concat(), in_chunks, out);
+            return is_last;
+        }
+
+        if matches!(self.stage, Stage::Head | Stage::HeadOnly) {
+            in_chunks &= !is_last;
+            let header = match (is_last, in_chunks) {
+                (true, _) => content_length(bytes),
+                (false, true) => "Transfer-Encoding: chunked\r\n".to_owned(),
+                // With HTTP/1.0, the body ends with the connection.
+                (false, false) => String::new(),
+            };
+            self.response.write_head(&header, framing.is_last, framing.clock, out);
+            if std::mem::replace(&mut self.stage, Stage::Body) == Stage::HeadOnly {
+                return true;
             }
-            rest => {
-                let length = unwritten.len().min(HTTP_PIECE_BYTES);
-                piece(&unwritten[..length], in_chunks && rest.is_some(), out);
-                self.written += length;
-                length == unwritten.len() && rest.is_none()
-            }
-        };
-        (!is_done).then_some(self)
+        }
+
+        if !bytes.is_empty() {
+            piece(bytes, in_chunks, out);
+        }
+        if is_last && in_chunks {
+            out.extend_from_slice(LAST_CHUNK);
+        }
+        is_last
     }
 }
 
 impl From<Response> for Transfer {
     fn from(response: Response) -> Transfer {
-        Transfer { response, written: 0, rest: None }
+        Transfer { response, reader: None, stage: Stage::Head, written: 0 }
     }
 }
 
-impl From<List> for Transfer {
-    fn from(mut list: List) -> Transfer {
-        let (first, is_last) = list.next_piece();
-        Transfer { response: Response::new(JSON, first), written: 0, rest: (!is_last).then(|| list.into()) }
+impl From<Reader> for Transfer {
+    fn from(reader: Reader) -> Transfer {
+        Transfer { reader: Some(reader), ..Response::new(JSON, Arc::<[u8]>::default()).into() }
     }
+}
+
+fn content_length(body: &[u8]) -> String {
+    format!("Content-Length: {}\r\n", body.len())
 }

@@ -3,10 +3,10 @@
 //! A request is answered at once, or it is handed to the node and answered when the node is done. Error texts are those
 //! that client libraries know.
 
+use super::lists::Wanted;
 use super::session::{Outcome, Session};
 use super::streams::{Monitor, Stream};
 use crate::api::access::Need;
-use crate::client::instances;
 use crate::config::entry::handler::EventFilter;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
@@ -31,7 +31,7 @@ use villein_core::time::Duration;
 use villein_rpc::internal::{AnyReply, AnyRequest as Request, Instances, Leader, NO_VOTERS};
 use villein_rpc::request::Lock;
 use villein_rpc::request::{self, Query, Respond, TagChange, UserEvent, VERSION};
-use villein_rpc::response::{Listing, incomplete, refusal};
+use villein_rpc::response::{incomplete, refusal};
 use villein_rpc::{Reply as Body, ResponseHeader};
 
 impl Session {
@@ -66,9 +66,9 @@ impl Session {
             Request::Handshake(body) => self.handshake(seq, &body, cx),
             Request::Auth(body) => self.auth(seq, &body.auth_key, cx),
             Request::Event(body) => self.event(seq, body, cx),
-            Request::Members => self.members(seq, cx),
-            Request::MembersFiltered(body) => self.members_filtered(seq, &body, cx),
-            Request::Instances(body) => self.instances(seq, &body.services, cx),
+            Request::Members => Outcome::Lists(seq, Wanted::Members),
+            Request::MembersFiltered(body) => self.members_filtered(seq, body, cx),
+            Request::Instances(body) => Outcome::Lists(seq, instances(body.services, cx)),
             Request::State(body) => self.await_state(seq, body.state, cx),
             Request::Ack => {
                 self.program.acknowledges = true;
@@ -76,9 +76,8 @@ impl Session {
             }
             Request::Watch if self.watch.is_some() => self.refuse(seq, refusal::STREAM_EXISTS, cx),
             Request::Watch => {
-                let outcome = self.accept(seq, None, cx);
-                self.begin_watch(seq, cx);
-                outcome
+                self.accept(seq, None, cx);
+                self.begin_watch(seq, cx)
             }
             Request::ForceLeave(body) => self.force_leave(seq, &body, cx),
             Request::Tags(body) => self.tags(seq, body, cx),
@@ -204,49 +203,16 @@ impl Session {
         Outcome::Answered
     }
 
-    fn members(&mut self, seq: u64, cx: &mut Cx<'_>) -> Outcome {
-        let mut bytes = Vec::new();
-        ResponseHeader::ok(seq).encode(&mut bytes);
-        bytes.extend_from_slice(cx.member_cache.of(cx.node));
-        self.write(&bytes, cx);
-        Outcome::Answered
-    }
-
-    fn members_filtered(&mut self, seq: u64, body: &request::MemberFilter, cx: &mut Cx<'_>) -> Outcome {
-        match Filter::new(body) {
+    fn members_filtered(&mut self, seq: u64, request: request::MemberFilter, cx: &mut Cx<'_>) -> Outcome {
+        match Filter::new(&request) {
             Ok(filter) => {
-                let wanted = filter.members(cx.node);
-                let members = wanted.map(|member| records::of_member(&member)).collect();
-                let listing = Listing { members, incomplete: why_incomplete(cx).into() };
-                self.accept(seq, Some(&Body::Listing(listing).into()), cx)
+                Outcome::Lists(seq, Wanted::Filtered { request, filter, incomplete: why_incomplete(cx) })
             }
             Err(why) => {
                 self.respond(&ResponseHeader::error(seq, why), Some(&Body::Members(Vec::new()).into()), cx);
                 Outcome::Answered
             }
         }
-    }
-
-    fn instances(&mut self, seq: u64, services: &[Text], cx: &mut Cx<'_>) -> Outcome {
-        let incomplete = match why_incomplete(cx) {
-            "" if !cx.knows_instances => incomplete::AWAITING,
-            reason => reason,
-        };
-        let body = Instances {
-            leaders: cx
-                .leaders
-                .live(cx.node)
-                .map(|(duty, host)| Leader { duty: duty.clone(), node: host.name })
-                .collect(),
-            members: cx.member_cache.records(cx.node).to_vec(),
-            instances: instances::listed(cx.lists, services, true),
-            unroutable: instances::listed(cx.lists, services, false),
-            unaware: unaware(cx),
-            expelled: barred(cx.node).cloned().collect(),
-            https: https::listeners(cx.services),
-            incomplete: incomplete.into(),
-        };
-        self.accept(seq, Some(&AnyReply::Instances(body)), cx)
     }
 
     fn force_leave(&mut self, seq: u64, body: &request::ForceLeave, cx: &mut Cx<'_>) -> Outcome {
@@ -384,6 +350,23 @@ pub(super) fn refusal(awaited: RequestKind, why: &CommandError, cx: &mut Cx<'_>)
         RequestKind::Respond | RequestKind::Plain | RequestKind::KeyChange | RequestKind::KeyList => {}
     }
     why.to_string()
+}
+
+fn instances(services: Vec<Text>, cx: &Cx<'_>) -> Wanted {
+    let incomplete = match why_incomplete(cx) {
+        "" if !cx.knows_instances => incomplete::AWAITING,
+        reason => reason,
+    };
+    let leaders = cx.leaders.live(cx.node).map(|(duty, host)| Leader { duty: duty.clone(), node: host.name });
+    let rest = Instances {
+        leaders: leaders.collect(),
+        unaware: unaware(cx),
+        expelled: barred(cx.node).cloned().collect(),
+        https: https::listeners(cx.services),
+        incomplete: incomplete.into(),
+        ..Instances::default()
+    };
+    Wanted::Instances { services, rest: rest.into() }
 }
 
 /// Reason why this agent cannot know all members; empty if it can.

@@ -1,5 +1,6 @@
 //! The request `kv`. A read may wait for minutes, so it does not hold up the other requests of its connection.
 
+use super::lists::{Lists, Wanted};
 use super::session::{Outcome, Session};
 use crate::api::access::{Grant, token_name};
 use crate::cx::Cx;
@@ -11,7 +12,7 @@ use crate::model::account::Account;
 use crate::model::encryption::{EncryptedPrefixes, Mode};
 use crate::model::kv::{describe, session_text, verb};
 use villein_core::internal::store::kv::{
-    self, Block, Change, Entry, Error, Limit, Op, Query, Read, Request, Scope,
+    Block, Change, Entry, Error, Limit, Op, Query, Read, Request, Scope,
 };
 use villein_core::text::{Secret, Text};
 use villein_core::time::Duration;
@@ -90,14 +91,14 @@ impl Session {
         Outcome::Answered
     }
 
-    pub(super) fn put_kv(&mut self, seq: u64, answer: KvAnswer, cx: &mut Cx<'_>) {
+    pub(super) fn put_kv(&mut self, seq: u64, answer: KvAnswer, lists: &mut Lists, cx: &mut Cx<'_>) {
         if self.kv_calls.remove(&seq).is_none() {
             return;
         }
-        let (account, before) = (answer.account, self.in_flight);
+        let (account, before) = (answer.account, self.output.unread());
         let reply = match cx.buffers.admit(answer, |_| true) {
-            Ok(found) => reply(&Ok(found)),
-            Err(KvFailure::Store(error)) => reply(&Err(error)),
+            Ok(found) => return self.write_list(seq, Wanted::Keys(found), account, lists, cx),
+            Err(KvFailure::Store(error)) => store_failure(error),
             Err(KvFailure::Unreadable { fault, has_written }) => failure(
                 if has_written { code::UNKNOWN } else { code::ENCRYPTED },
                 fault.read_error(has_written),
@@ -131,7 +132,7 @@ impl Session {
             self.refuse(seq, why, cx);
         } else {
             // A refusal would claim that nothing has changed, but the write may have reached the leader.
-            self.answer_kv(seq, reply(&Err(Error::Unknown)), cx);
+            self.answer_kv(seq, store_failure(Error::Unknown), cx);
         }
     }
 }
@@ -182,35 +183,29 @@ fn failure(code: &str, why: String) -> KvReply {
     KvReply { code: code.into(), why: why.into(), ..KvReply::default() }
 }
 
-fn reply(outcome: &kv::Outcome) -> KvReply {
-    let entry = |(key, entry): (&Text, &Entry)| KvEntry {
+pub(super) fn entry(key: &Text, entry: &Entry) -> KvEntry {
+    KvEntry {
         key: key.clone(),
         value: entry.value.to_vec(),
         flags: entry.flags,
         index: entry.modify_index,
         session: entry.session.as_deref().map(|id| session_text(*id).into()).unwrap_or_default(),
-    };
-    match outcome {
-        Ok(found) => KvReply {
-            index: found.index,
-            entries: found.entries().map(entry).collect(),
-            ..KvReply::default()
-        },
-        Err(error) => {
-            let code = match error {
-                Error::Conflict(..) => code::CONFLICT,
-                Error::NoStore => code::NO_STORE,
-                Error::NotJoined
-                | Error::Unreachable
-                | Error::NoLeader
-                | Error::LeaderUnreachable
-                | Error::LeaderStalled
-                | Error::Undelivered
-                | Error::Exceeds(Limit::Requests | Limit::Unread) => code::UNAVAILABLE,
-                Error::Unknown | Error::ResultDropped => code::UNKNOWN,
-                Error::InvalidKey | Error::NotUpgraded | Error::Exceeds(_) => code::INVALID,
-            };
-            failure(code, describe(*error))
-        }
     }
+}
+
+fn store_failure(error: Error) -> KvReply {
+    let code = match error {
+        Error::Conflict(..) => code::CONFLICT,
+        Error::NoStore => code::NO_STORE,
+        Error::NotJoined
+        | Error::Unreachable
+        | Error::NoLeader
+        | Error::LeaderUnreachable
+        | Error::LeaderStalled
+        | Error::Undelivered
+        | Error::Exceeds(Limit::Requests | Limit::Unread) => code::UNAVAILABLE,
+        Error::Unknown | Error::ResultDropped => code::UNKNOWN,
+        Error::InvalidKey | Error::NotUpgraded | Error::Exceeds(_) => code::INVALID,
+    };
+    failure(code, describe(error))
 }

@@ -10,7 +10,9 @@ mod access;
 mod commands;
 mod keys;
 mod kv;
-pub(crate) mod programs;
+mod lists;
+mod output;
+mod programs;
 mod revocation;
 mod session;
 pub(crate) mod stats;
@@ -19,6 +21,7 @@ mod watch;
 
 use self::access::Account;
 pub(crate) use self::commands::equal_in_constant_time;
+use self::lists::{Lists, Wanted};
 use self::session::{Outcome, Session};
 use crate::api::access::Need;
 use crate::config::Settings;
@@ -34,6 +37,7 @@ use crate::text::escape;
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::command::{Command, Reply};
+use villein_core::internal::earliest;
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
@@ -46,6 +50,7 @@ use villein_sorted::internal::{SortedMap, SortedSet};
 #[derive(Debug, Default)]
 pub(crate) struct Rpc {
     sessions: SortedMap<u64, Session>,
+    lists: Lists,
     /// Connections without a completed handshake and authentication, with their deadlines, in the order of these.
     greeting: VecDeque<(Instant, u64)>,
     /// Connections whose users are being looked up, with the ends of their time, in the order of these.
@@ -93,7 +98,11 @@ impl Rpc {
             // The operator has interrupted the command, so a change that is still being previewed must not take effect.
             ConnEvent::End if session.holdings.awaits_reload() => return self.close(conn, cx),
             ConnEvent::End => session.end_input(),
-            ConnEvent::Drained => session.on_drained(cx),
+            ConnEvent::Drained => {
+                session.output.on_drained();
+                cx.buffers.release(Conn::Rpc(conn));
+                session.flush(&mut self.lists, cx);
+            }
             ConnEvent::Failed(_) => {
                 self.forget(conn, cx);
                 return;
@@ -205,10 +214,28 @@ impl Rpc {
     fn settle(&mut self, conn: u64, outcome: Outcome, cx: &mut Cx<'_>) {
         match outcome {
             Outcome::Answered => {}
+            Outcome::Lists(seq, wanted) => self.list(conn, seq, wanted, cx),
             Outcome::Held => self.unknown.push_back((cx.clock.now + RPC_LOOK_UP, conn)),
             Outcome::Finished => self.close(conn, cx),
             Outcome::Refused(why) => self.close_with_reason(conn, &why, cx),
         }
+    }
+
+    fn list(&mut self, conn: u64, seq: u64, wanted: Wanted, cx: &mut Cx<'_>) {
+        if let Some(session) = self.sessions.get_mut(&conn) {
+            session.write_list(seq, wanted, session.account(cx.settings), &mut self.lists, cx);
+        }
+    }
+
+    /// Continues the lists that wait for their turn. The last call of each input.
+    pub(crate) fn continue_lists(&mut self, is_tick: bool, cx: &mut Cx<'_>) {
+        while is_tick && let Some(conn) = self.lists.next_turn() {
+            if let Some(session) = self.sessions.get_mut(&conn) {
+                session.flush(&mut self.lists, cx);
+                self.run(conn, cx);
+            }
+        }
+        self.lists.end_input(cx.clock.now);
     }
 
     /// Handles what this host knows of the user of a client.
@@ -233,6 +260,7 @@ impl Rpc {
         self.greeting.retain(|&(_, greeting)| greeting != conn);
         self.unknown.retain(|&(_, unknown)| unknown != conn);
         cx.buffers.release(Conn::Rpc(conn));
+        cx.buffers.release_snapshot(Conn::Rpc(conn), None);
         let session = self.sessions.remove(&conn);
         if session.as_ref().is_some_and(|session| session.has_commands) {
             cx.emit(Effect::Disconnected(Conn::Rpc(conn)));
@@ -284,7 +312,7 @@ impl Rpc {
             }
             Response::Kv(answer) => {
                 if let Some(session) = self.sessions.get_mut(&conn) {
-                    session.put_kv(seq, answer, cx);
+                    session.put_kv(seq, answer, &mut self.lists, cx);
                 }
             }
             Response::GuardOrder(order) => {
@@ -442,7 +470,8 @@ impl Rpc {
 
     /// Time at which the next of them is due.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        [&self.greeting, &self.unknown].into_iter().filter_map(|waiting| Some(waiting.front()?.0)).min()
+        let [greeting, unknown] = [&self.greeting, &self.unknown].map(|waiting| Some(waiting.front()?.0));
+        earliest([greeting, unknown, self.lists.deadline()])
     }
 }
 

@@ -2,16 +2,18 @@
 //! lease whose holder is stopped.
 
 use super::Rpc;
+use super::lists::{self, Wanted};
 use super::session::{Outcome, Session};
 use crate::cx::Cx;
+use crate::cx::request::RequestId;
+use crate::io::Conn;
 use crate::limits::RPC_STREAMS;
 use crate::model::contact::StaleReason;
-use crate::model::service::Instance;
 use crate::ops::View;
 use villein_core::internal::is_gone;
 use villein_core::text::Text;
 use villein_rpc::ResponseHeader;
-use villein_rpc::internal::{AgentState, AnyReply, AnyRequest, Instances, Listed, state};
+use villein_rpc::internal::{AgentState, AnyReply, AnyRequest, state};
 use villein_rpc::response::{Held, LeaseRecord};
 use villein_sorted::internal::SortedSet;
 
@@ -83,6 +85,28 @@ impl Rpc {
         }
     }
 
+    /// Answers `resolve`. While the view is stale, the reply has only this host's instances and those of programs that have exited.
+    pub(crate) fn resolve(&mut self, id: RequestId, services: Vec<Text>, view: View<'_>, cx: &mut Cx<'_>) {
+        let Conn::Rpc(conn) = id.conn else { unreachable!("only RPC has this request") };
+        let Some(session) = self.sessions.get_mut(&conn).filter(|session| !session.is_revoked) else {
+            return;
+        };
+        session.end_wait(id.seq, cx.clock.now);
+
+        let (stale, exited) = (cx.stale_services(), view.features.cluster.report().exited);
+        let is_certain = |host: &Text| {
+            stale.is_none()
+                || **host == *cx.node.name()
+                || exited.contains_key(host) && is_gone(cx.node, host)
+        };
+        let mut hosts = lists::providers(&services, cx);
+        hosts.retain(|host| is_certain(&host.member.name));
+
+        let incomplete = stale.map_or("", StaleReason::text);
+        self.list(conn, id.seq, Wanted::Resolved { services, hosts, incomplete }, cx);
+        self.run(conn, cx);
+    }
+
     pub(crate) fn on_name_lost(&mut self, cx: &mut Cx<'_>) {
         self.sessions.values_mut().for_each(|session| session.put_state(state::NAME_TAKEN, cx));
     }
@@ -105,34 +129,6 @@ impl Rpc {
         session.holdings.on_record(seq, &record);
         session.put_lease(seq, record, cx);
     }
-}
-
-/// While the view is stale, the reply has only this host's instances and those of programs that have exited.
-pub(crate) fn resolve(services: &[Text], view: View<'_>, cx: &Cx<'_>) -> AnyReply {
-    let (stale, exited) = (cx.stale_services(), view.features.cluster.report().exited);
-    let is_certain = |host: &Text| {
-        stale.is_none() || **host == *cx.node.name() || exited.contains_key(host) && is_gone(cx.node, host)
-    };
-    let listed = |one: Instance<'_>| Listed {
-        id: one.id().into(),
-        node: one.host().name.clone(),
-        service: one.service().0.into(),
-        address: one.addr().ip().to_string().into(),
-        port: one.addr().port(),
-        tags: one.tags(),
-        state: one.health.value().into(),
-    };
-    AnyReply::Instances(Instances {
-        instances: cx
-            .services
-            .of(services)
-            .into_iter()
-            .filter(|one| is_certain(&one.host().name))
-            .map(listed)
-            .collect(),
-        incomplete: stale.map_or("", StaleReason::text).into(),
-        ..Instances::default()
-    })
 }
 
 fn word(stale: Option<StaleReason>) -> &'static str {

@@ -4,11 +4,11 @@
 //! not read, later requests stay undecoded; if these are many, the connection is not read until they become fewer.
 //! Responses are written at once. Records of subscriptions wait while too many bytes are being sent, and are dropped
 //! when too many records wait (rpc.md 5.3).
-//!
-//! Invariant: a response or record is written in one piece, header and body.
 
 use super::access::User;
 use super::kv::KvCall;
+use super::lists::{Lists, Wanted};
+use super::output::Output;
 use super::revocation::Holdings;
 use super::streams::{Backlog, Monitor, Room, Stream};
 use super::watch::Watch;
@@ -20,7 +20,6 @@ use crate::cx::request::RequestId;
 use crate::io::{Caller, Conn, ConnOp};
 use crate::limits::{
     RPC_BACKLOG_BYTES, RPC_BACKLOG_MEMBER_RECORDS, RPC_BACKLOG_RECORDS, RPC_OPEN_QUERIES, RPC_PIPELINE_BYTES,
-    RPC_WINDOW_BYTES,
 };
 use crate::model::account::Account;
 use crate::model::records;
@@ -39,6 +38,8 @@ use villein_sorted::internal::SortedMap;
 pub(super) enum Outcome {
     /// The request is handled. The next one may follow unless this one waits for an answer.
     Answered,
+    /// The request with this number is answered with a list.
+    Lists(u64, Wanted),
     /// The request waits until the user of the client is known.
     Held,
     /// The client has closed its side and all requests are handled, or it has shown too many wrong tokens, or has
@@ -74,8 +75,7 @@ pub(super) struct Session {
     pub(super) awaited: u64,
     /// Time at which the client last sent something, or got an answer that it waited for.
     pub(super) active_at: Instant,
-    /// Bytes written since the driver last reported that everything was sent.
-    pub(super) in_flight: usize,
+    pub(super) output: Output,
     /// Whether the driver was told to stop reading.
     paused: bool,
     pub(super) streams: SortedMap<u64, Stream>,
@@ -112,7 +112,7 @@ impl Session {
             waiting: false,
             awaited: 0,
             active_at: now,
-            in_flight: 0,
+            output: Output::new(conn),
             paused: false,
             streams: SortedMap::new(),
             monitor: None,
@@ -143,6 +143,7 @@ impl Session {
             && self.watch.is_none()
             && !self.waiting
             && !self.has_commands
+            && !self.output.has_list()
     }
 
     /// Bytes of records that wait for the client to read.
@@ -223,6 +224,12 @@ impl Session {
         RequestId { conn: Conn::Rpc(self.conn), seq }
     }
 
+    /// Takes note that a forwarded request gets its answer.
+    pub(super) fn end_wait(&mut self, seq: u64, now: Instant) {
+        self.waiting &= self.program.overtaken.remove(&seq);
+        self.active_at = now;
+    }
+
     /// Answers the waiting request.
     pub(super) fn answer_waiting(
         &mut self,
@@ -231,8 +238,7 @@ impl Session {
         body: Option<&AnyReply>,
         cx: &mut Cx<'_>,
     ) {
-        self.waiting &= self.program.overtaken.remove(&seq);
-        self.active_at = cx.clock.now;
+        self.end_wait(seq, cx.clock.now);
         match result {
             Ok(()) => self.respond(&ResponseHeader::ok(seq), body, cx),
             Err(why) => self.respond(&ResponseHeader::error(seq, why), body, cx),
@@ -250,25 +256,38 @@ impl Session {
     }
 
     pub(super) fn write(&mut self, bytes: &[u8], cx: &mut Cx<'_>) {
-        let had_room = self.has_room();
-        self.in_flight += bytes.len();
-        cx.out.write(Conn::Rpc(self.conn), bytes);
-        if had_room && !self.has_room() {
-            cx.out.on(Conn::Rpc(self.conn), ConnOp::Drain);
-        }
+        self.output.write(bytes, cx);
     }
 
-    /// Charges what was written since [`in_flight`](Session::in_flight) was `before`, if the client is behind.
+    /// Writes a response or record whose body is a list.
+    pub(super) fn write_list(
+        &mut self,
+        seq: u64,
+        wanted: Wanted,
+        account: Account,
+        lists: &mut Lists,
+        cx: &mut Cx<'_>,
+    ) {
+        let mut header = Vec::new();
+        ResponseHeader::ok(seq).encode(&mut header);
+        let (reader, before) = (wanted.open(lists, cx), self.output.unread());
+        self.output.write_list(header, reader, account, lists, cx);
+        self.charge(account, before, cx);
+    }
+
+    /// Charges what was written since [`Output::unread`] was `before`, if the client is behind.
     pub(super) fn charge(&self, account: Account, before: usize, cx: &mut Cx<'_>) {
         if !self.has_room() {
-            cx.buffers.add(Conn::Rpc(self.conn), account, self.in_flight - before);
+            cx.buffers.add(Conn::Rpc(self.conn), account, self.output.unread() - before);
         }
     }
 
-    /// Handles the report that everything written was sent: sends waiting records.
-    pub(super) fn on_drained(&mut self, cx: &mut Cx<'_>) {
-        self.in_flight = 0;
-        cx.buffers.release(Conn::Rpc(self.conn));
+    /// Sends what waits, after the client has read more or a list has its turn.
+    pub(super) fn flush(&mut self, lists: &mut Lists, cx: &mut Cx<'_>) {
+        self.output.flush(lists, cx);
+        if self.has_room() {
+            cx.buffers.release(Conn::Rpc(self.conn));
+        }
         while self.has_room() {
             let streams = self.streams.values_mut().map(|stream| &mut stream.backlog);
             let Some(bytes) = std::iter::once(&mut self.answers).chain(streams).find_map(Backlog::pop) else {
@@ -376,7 +395,7 @@ impl Session {
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.in_flight < RPC_WINDOW_BYTES
+        self.output.has_room()
     }
 
     /// Logs how many lines the monitor missed because the client reads too slowly.

@@ -4,7 +4,8 @@
 //! client that falls too far behind loses its connection instead, so it knows that it has to begin anew.
 
 use super::Rpc;
-use super::session::{Session, encoded};
+use super::lists::Wanted;
+use super::session::{Outcome, Session, encoded};
 use crate::cx::Cx;
 use crate::limits::RPC_WATCH_BYTES;
 use crate::model::account::Account;
@@ -12,7 +13,7 @@ use crate::model::records;
 use crate::model::service::Instance;
 use villein_core::member::{Event, Member, MemberEventKind};
 use villein_rpc::Record;
-use villein_rpc::internal::{MEMBER_LIST, SERVICE_CHANGED};
+use villein_rpc::internal::SERVICE_CHANGED;
 use villein_rpc::response::{self, MemberEvent};
 use villein_sorted::internal::SortedSet;
 
@@ -26,14 +27,13 @@ pub(super) struct Watch {
 impl Session {
     /// Whether the client has a watch, and is not too far behind. No record of any of its requests is dropped then.
     pub(super) fn keeps_up(&self) -> bool {
-        self.watch.is_some() && self.in_flight <= RPC_WATCH_BYTES
+        self.watch.is_some() && self.output.unread() <= RPC_WATCH_BYTES
     }
 
-    /// Sends all members.
-    pub(super) fn begin_watch(&mut self, seq: u64, cx: &mut Cx<'_>) {
+    /// Begins with all members.
+    pub(super) fn begin_watch(&mut self, seq: u64, cx: &Cx<'_>) -> Outcome {
         self.watch = Some(Watch { seq, is_provisional: cx.node.awaited() > 0 });
-        let members = cx.member_cache.records(cx.node).to_vec();
-        self.write(&encoded(seq, &Record::Members(MemberEvent { event: MEMBER_LIST.into(), members })), cx);
+        Outcome::Lists(seq, Wanted::Watch)
     }
 }
 
@@ -73,9 +73,12 @@ impl Rpc {
             self.has_awaited |= cx.node.awaited() > 0;
             return;
         }
-        for session in self.sessions.values_mut() {
-            if let Some(Watch { seq, is_provisional: true }) = session.watch {
-                session.begin_watch(seq, cx);
+        for conn in self.sessions.keys().copied().collect::<Vec<_>>() {
+            if let Some(session) = self.sessions.get_mut(&conn)
+                && let Some(Watch { seq, is_provisional: true }) = session.watch
+            {
+                let outcome = session.begin_watch(seq, cx);
+                self.settle(conn, outcome, cx);
             }
         }
     }
@@ -88,7 +91,7 @@ impl Rpc {
         let mut overrun = Vec::new();
         for session in self.sessions.values_mut() {
             let Some(Watch { seq, .. }) = session.watch else { continue };
-            let (account, before) = (session.account(cx.settings), session.in_flight);
+            let (account, before) = (session.account(cx.settings), session.output.unread());
             // An operator's program may hold leases, which its exports must not end.
             let lacks_room =
                 account == Account::Anonymous && !session.has_room() && cx.buffers.is_full(account);

@@ -7,7 +7,8 @@ use crate::cx::Cx;
 use crate::cx::request::KvAsk;
 use crate::limits::{UNVERIFIED_KEYS, UNVERIFIED_RECHECK};
 use crate::model::account::Account;
-use crate::model::encryption::{Decrypted, EncryptedPrefixes, Expected, Fault, KeyFault};
+use crate::model::encryption::{Decrypted, Decrypting, EncryptedPrefixes, Expected, Fault, KeyFault};
+use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use villein_core::internal::store::kv::{Found, Op, Query, Read, Request, Scope, Verb};
 use villein_core::text::Text;
@@ -17,6 +18,8 @@ use villein_sorted::internal::SortedMap;
 #[derive(Debug, Default)]
 pub(super) struct Decryption {
     last: Option<Shared>,
+    /// The long results, which take turns.
+    jobs: VecDeque<Job>,
     pub(super) unverified: SortedMap<Text, Fault>,
     recheck_at: Option<Instant>,
     /// The keys of the recheck that is under way. It is empty while a whole prefix is read.
@@ -33,20 +36,68 @@ struct Shared {
     faults: Arc<[KeyFault]>,
 }
 
+/// A long result, and the requests that wait for it.
+#[derive(Debug)]
+struct Job {
+    stored: Arc<Found>,
+    expected: Expected,
+    progress: Decrypting,
+    requests: Vec<u64>,
+}
+
 impl Decryption {
-    pub(super) fn decrypt(&mut self, found: &Arc<Found>, expected: Expected, cx: &Cx<'_>) -> Decrypted {
+    /// Decrypts the result of a request. Without a result, it comes from a later [`step`](Decryption::step).
+    pub(super) fn begin(
+        &mut self,
+        request: u64,
+        found: &Arc<Found>,
+        expected: Expected,
+        cx: &Cx<'_>,
+    ) -> Option<Decrypted> {
         let prefixes = &cx.settings.dynamic.encrypted_prefixes;
         if let Some(last) = self.last.as_ref().filter(|last| last.stored.as_ptr() == Arc::as_ptr(found))
             && let Some(found) = last.plain.upgrade()
         {
-            return Decrypted { found, faults: last.faults.clone() };
+            return Some(Decrypted { found, faults: last.faults.clone() });
+        }
+        if let Some(job) = self.jobs.iter_mut().find(|job| Arc::ptr_eq(&job.stored, found)) {
+            job.requests.push(request);
+            return None;
+        }
+        if expected.accepts(found, prefixes) {
+            return Some(self.keep(found, Decrypted { found: found.clone(), faults: Arc::default() }));
         }
 
-        let result = expected.decrypt(found, prefixes);
+        let mut progress = Decrypting::new(expected.clone(), found.clone());
+        let Some(result) = progress.step(prefixes) else {
+            self.jobs.push_back(Job { stored: found.clone(), expected, progress, requests: vec![request] });
+            return None;
+        };
+        Some(self.keep(found, result))
+    }
+
+    /// Continues one long result. Returns it with its requests once it is complete.
+    pub(super) fn step(&mut self, cx: &Cx<'_>) -> Option<(Vec<u64>, Decrypted)> {
+        let mut job = self.jobs.pop_front()?;
+        let Some(result) = job.progress.step(&cx.settings.dynamic.encrypted_prefixes) else {
+            self.jobs.push_back(job);
+            return None;
+        };
+        Some((job.requests, self.keep(&job.stored, result)))
+    }
+
+    fn keep(&mut self, stored: &Arc<Found>, result: Decrypted) -> Decrypted {
         let faults = result.faults.clone();
         self.last =
-            Some(Shared { stored: Arc::downgrade(found), plain: Arc::downgrade(&result.found), faults });
+            Some(Shared { stored: Arc::downgrade(stored), plain: Arc::downgrade(&result.found), faults });
         result
+    }
+
+    /// Begins the long results again, because a reload may have withdrawn a key.
+    pub(super) fn restart(&mut self) {
+        for job in &mut self.jobs {
+            job.progress = Decrypting::new(job.expected.clone(), job.stored.clone());
+        }
     }
 
     /// Takes the faults of a client's result.
@@ -111,6 +162,6 @@ impl Decryption {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.recheck_at
+        if self.jobs.is_empty() { self.recheck_at } else { Some(Instant::ORIGIN) }
     }
 }

@@ -10,7 +10,7 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{KvAnswer, KvAsk, KvClient, RequestId};
 use crate::io::Conn;
-use crate::model::encryption::{Decrypted, Expected};
+use crate::model::encryption::{Decrypted, Expected, KeyFault};
 use std::sync::Arc;
 use villein_core::internal::earliest;
 use villein_core::internal::store::Input;
@@ -51,8 +51,28 @@ struct Pending {
 
 impl Clients {
     fn finish(&mut self, number: u64, outcome: Outcome, cx: &mut Cx<'_>) {
-        let Some(Pending { client, charge, is_read, record, expected, growth, .. }) =
-            self.pending.remove(&number)
+        let pending = self.pending.get_mut(&number).filter(|pending| pending.client.is_some());
+        match (outcome, pending.and_then(|pending| pending.expected.take())) {
+            // The request stays pending during a long decryption, so that it can still be cancelled.
+            (Ok(found), Some(expected)) => {
+                if let Some(Decrypted { found, faults }) = self.decryption.begin(number, &found, expected, cx)
+                {
+                    self.conclude(number, Ok(found), faults, cx);
+                }
+            }
+            (outcome, _) => self.conclude(number, outcome, Arc::default(), cx),
+        }
+    }
+
+    fn continue_decryption(&mut self, cx: &mut Cx<'_>) {
+        let Some((requests, Decrypted { found, faults })) = self.decryption.step(cx) else { return };
+        for number in requests {
+            self.conclude(number, Ok(found.clone()), faults.clone(), cx);
+        }
+    }
+
+    fn conclude(&mut self, number: u64, outcome: Outcome, faults: Arc<[KeyFault]>, cx: &mut Cx<'_>) {
+        let Some(Pending { client, charge, is_read, record, growth, .. }) = self.pending.remove(&number)
         else {
             return;
         };
@@ -70,13 +90,6 @@ impl Clients {
 
         let Some(client) = client else { return };
         self.numbers.remove(&client);
-        let (outcome, faults) = match (outcome, expected) {
-            (Ok(found), Some(expected)) => {
-                let Decrypted { found, faults } = self.decryption.decrypt(&found, expected, cx);
-                (Ok(found), faults)
-            }
-            (outcome, _) => (outcome, Arc::default()),
-        };
         self.deliver(client, KvAnswer { account, is_read, outcome, faults }, cx);
     }
 
@@ -231,6 +244,7 @@ impl Store {
     }
 
     pub(super) fn resume_reads(&mut self, cx: &mut Cx<'_>) {
+        self.clients.continue_decryption(cx);
         if let Some(recheck) = self.clients.decryption.take_due_recheck(cx.clock.now) {
             self.ask(KvClient::Recheck, Some(recheck), cx);
         }

@@ -311,6 +311,7 @@ impl Store {
     }
 
     fn on_reload(&mut self, cx: &Cx<'_>) {
+        self.clients.decryption.restart();
         self.clients.decryption.hurry(cx.clock.now);
         if self.link.as_deref().and_then(Link::list).is_some() {
             self.clients.decryption.read_prefixes(&cx.settings.dynamic.encrypted_prefixes, cx.clock.now);

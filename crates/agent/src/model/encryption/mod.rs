@@ -12,7 +12,7 @@ mod tests;
 pub(crate) use self::envelope::{LONGEST_ID, ValueKey, has_header, valid_id};
 pub use self::envelope::{OVERHEAD, verify_envelope};
 pub(crate) use self::fault::{Fault, KeyFault};
-pub(crate) use self::results::{Decrypted, Expected, is_in_scope};
+pub(crate) use self::results::{Decrypted, Decrypting, Expected, is_in_scope};
 
 use self::envelope::Envelope;
 use super::kv::{is_below, stores_value, trees_overlap};

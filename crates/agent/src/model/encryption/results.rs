@@ -4,13 +4,14 @@
 //! asked for, and no value below an encrypted prefix that has not been verified.
 
 use super::{EncryptedPrefixes, Fault, KeyFault, has_header};
+use crate::limits::{ELEMENT_WORK, STEP_BYTES, STEP_WORK};
 use crate::model::kv::stores_value;
 use std::sync::Arc;
 use villein_core::internal::store::kv::{Change, Entry, Found, Item, Op, Query, Read, Request, Scope, Verb};
 use villein_core::text::Text;
 
 /// What the result of a request may contain.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Expected {
     scopes: Vec<Scope>,
     /// The operations that yield an entry without a value. Any further empty value is one that somebody has stored.
@@ -22,6 +23,17 @@ pub(crate) struct Expected {
 pub(crate) struct Decrypted {
     pub(crate) found: Arc<Found>,
     pub(crate) faults: Arc<[KeyFault]>,
+}
+
+/// A result that is decrypted in steps, because a full store would stall the agent.
+#[derive(Debug)]
+pub(crate) struct Decrypting {
+    expected: Expected,
+    stored: Arc<Found>,
+    /// Position of the next stored item.
+    next: usize,
+    items: Vec<Item>,
+    faults: Vec<KeyFault>,
 }
 
 pub(crate) fn is_in_scope(key: &[u8], scope: &Scope) -> bool {
@@ -54,32 +66,11 @@ impl Expected {
         })
     }
 
-    pub(crate) fn decrypt(mut self, found: &Arc<Found>, prefixes: &EncryptedPrefixes) -> Decrypted {
+    /// Whether the client may have this result as it is stored.
+    pub(crate) fn accepts(&self, found: &Found, prefixes: &EncryptedPrefixes) -> bool {
         let is_untouched = |(key, _): (&Text, &Entry)| prefixes.of(key).is_none() && self.includes(key);
         let has_stray = found.entries().any(|(key, entry)| self.is_stray(key, entry, prefixes));
-        if !has_stray && (prefixes.is_empty() || found.entries().all(is_untouched)) {
-            return Decrypted { found: found.clone(), faults: Arc::default() };
-        }
-
-        let (mut items, mut faults) = (Vec::new(), Vec::new());
-        for (key, entry) in found.entries() {
-            if !self.includes(key) {
-                continue;
-            }
-            let value = if self.take_valueless(key, entry) {
-                Ok(Text::default())
-            } else if self.is_stray(key, entry, prefixes) {
-                Err(Fault::NoKey)
-            } else {
-                prefixes.decrypt(key, &entry.value)
-            };
-            let value = value.unwrap_or_else(|fault| {
-                faults.push(KeyFault { key: key.clone(), fault });
-                Text::default()
-            });
-            items.push(Item::Key(key.clone(), Entry { value, ..entry.clone() }));
-        }
-        Decrypted { found: Arc::new(Found { items, ..**found }), faults: faults.into() }
+        !has_stray && (prefixes.is_empty() || found.entries().all(is_untouched))
     }
 
     fn includes(&self, key: &[u8]) -> bool {
@@ -98,5 +89,46 @@ impl Expected {
             entry.value.is_empty() && own == key && (*verb != Verb::GetOrEmpty || entry.create_index == 0)
         };
         self.valueless.iter().position(explains).map(|at| self.valueless.remove(at)).is_some()
+    }
+}
+
+impl Decrypting {
+    pub(crate) fn new(expected: Expected, stored: Arc<Found>) -> Decrypting {
+        Decrypting { expected, stored, next: 0, items: Vec::new(), faults: Vec::new() }
+    }
+
+    /// Decrypts the next values. The last step returns the result.
+    pub(crate) fn step(&mut self, prefixes: &EncryptedPrefixes) -> Option<Decrypted> {
+        let Decrypting { expected, stored, next, items, faults } = self;
+        let mut bytes = 0;
+        for item in stored.items[*next..].iter().take(STEP_WORK / ELEMENT_WORK) {
+            if bytes >= STEP_BYTES {
+                break;
+            }
+            *next += 1;
+            let Item::Key(key, entry) = item else { continue };
+            if !expected.includes(key) {
+                continue;
+            }
+
+            bytes += entry.value.len();
+            let value = if expected.take_valueless(key, entry) {
+                Ok(Text::default())
+            } else if expected.is_stray(key, entry, prefixes) {
+                Err(Fault::NoKey)
+            } else {
+                prefixes.decrypt(key, &entry.value)
+            };
+            let value = value.unwrap_or_else(|fault| {
+                faults.push(KeyFault { key: key.clone(), fault });
+                Text::default()
+            });
+            items.push(Item::Key(key.clone(), Entry { value, ..entry.clone() }));
+        }
+
+        (*next == stored.items.len()).then(|| Decrypted {
+            found: Arc::new(Found { items: std::mem::take(items), ..**stored }),
+            faults: std::mem::take(faults).into(),
+        })
     }
 }

@@ -95,8 +95,12 @@ fn result(request: &Request, entries: &[(&str, Text, u64)]) -> String {
         )
     };
     let found = Arc::new(Found { items: entries.iter().map(item).collect(), ..Found::default() });
-    let Decrypted { found, faults } =
-        Expected::of(request).expect("it has values").decrypt(&found, &host(&["a"], None, false));
+    let (expected, prefixes) = (Expected::of(request).expect("it has values"), host(&["a"], None, false));
+    let Decrypted { found, faults } = if expected.accepts(&found, &prefixes) {
+        Decrypted { found, faults: Arc::default() }
+    } else {
+        Decrypting::new(expected, found).step(&prefixes).expect("it is short")
+    };
 
     let entries = found.entries().map(|(key, entry)| format!("{key}={}", entry.value));
     entries.chain(faults.iter().map(|fault| format!("!{}", fault.key))).collect::<Vec<_>>().join(" ")

@@ -84,7 +84,7 @@ pub fn service_of(label: &str) -> &str {
 }
 
 /// The service of an entry of the catalog; `None` if the entry is invalid. Any member can send anything.
-pub(super) fn valid_service(listed: &catalog::Instance) -> Option<&str> {
+pub(crate) fn valid_service(listed: &catalog::Instance) -> Option<&str> {
     valid_service_as(listed, &listed.id)
 }
 

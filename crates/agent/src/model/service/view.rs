@@ -23,6 +23,7 @@ pub struct Services {
     /// The hosts that have announced each service, by its name in lower case. No set is empty.
     hosts: SortedMap<Vec<u8>, SortedSet<Text>>,
     counts: Counts,
+    revision: u64,
 }
 
 impl Services {
@@ -51,6 +52,7 @@ impl Services {
             None => self.providers.remove(name),
         };
 
+        self.revision += 1;
         self.reindex(name, before.as_deref(), now.map(|now| &**now));
         self.counts.replace(before.as_deref(), now.map(|now| &**now));
         before
@@ -76,6 +78,11 @@ impl Services {
         for service in new.difference(&old) {
             self.hosts.entry(service.0.as_bytes().to_ascii_lowercase()).or_default().insert(name.clone());
         }
+    }
+
+    /// A number that grows with every change.
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision
     }
 
     /// The number of routable instances of each service.

@@ -7,6 +7,7 @@ use crate::model::service::changes::Change;
 use crate::model::service::check_state::CheckState;
 use crate::model::service::{Instance, State};
 use crate::model::tags::is_reserved;
+use std::sync::Arc;
 use villein_core::text::Text;
 use villein_sorted::internal::SortedMap;
 use xxhash_rust::xxh64::xxh64;
@@ -16,9 +17,9 @@ pub(crate) struct Entries {
     /// The index of everything that has not changed since the first request.
     pub(super) first: u64,
     /// By host, and by the fingerprint of a [`Part`].
-    hosts: SortedMap<Text, SortedMap<u64, u64>>,
+    hosts: SortedMap<Text, Arc<SortedMap<u64, u64>>>,
     /// The checks of this host with their indexes, by the ID of their instance.
-    own: SortedMap<String, Vec<(CheckState, u64)>>,
+    own: Arc<SortedMap<String, Vec<(CheckState, u64)>>>,
 }
 
 /// An entry that belongs to a host. Instances are named by their IDs.
@@ -46,6 +47,12 @@ impl Part<'_> {
 }
 
 impl Entries {
+    /// The present entries of these hosts. They share their memory until a host changes.
+    pub(crate) fn snapshot<'a>(&self, hosts: impl Iterator<Item = &'a Text>) -> Entries {
+        let hosts = hosts.filter_map(|host| Some((host.clone(), self.hosts.get(host)?.clone()))).collect();
+        Entries { first: self.first, hosts, own: self.own.clone() }
+    }
+
     pub(crate) fn of(&self, host: &Text, part: Part<'_>) -> u64 {
         self.hosts.get(host).and_then(|parts| parts.get(&part.key())).copied().unwrap_or(self.first)
     }
@@ -59,7 +66,7 @@ impl Entries {
         let Some(now) = change.now.map(|host| &host.member) else {
             return drop(self.hosts.remove(change.name));
         };
-        let parts = self.hosts.entry(change.name.clone()).or_default();
+        let parts = Arc::make_mut(self.hosts.entry(change.name.clone()).or_default());
         for id in change.removed.iter().map(|old| old.id()) {
             for part in [Part::Instance(id), Part::Verdict(id), Part::Maintenance(id)] {
                 parts.remove(&part.key());
@@ -118,6 +125,6 @@ impl Entries {
                 .or_default()
                 .push(self.find(&state).cloned().unwrap_or((state, index)));
         }
-        self.own = own;
+        self.own = Arc::new(own);
     }
 }

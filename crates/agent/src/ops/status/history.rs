@@ -11,6 +11,7 @@ use crate::model::out_of_service::{OutOfService, Reason};
 use crate::model::service::{State, changes};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use villein_core::member::{Absence, Event, Member, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -18,7 +19,8 @@ use villein_sorted::internal::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    changes: VecDeque<Change>,
+    /// Responses that are still being encoded share them.
+    changes: VecDeque<Arc<Change>>,
     /// Number of changes that this run has seen.
     revision: u64,
     /// The last user event.
@@ -38,14 +40,28 @@ pub(crate) struct Change {
     pub(crate) what: ChangeKind,
 }
 
-/// The last change of each host as a whole (`None`), and of each of its services.
-#[derive(Debug)]
-pub(crate) struct InstanceChanges<'a>(SortedMap<(&'a Text, Option<&'a str>), Moment>);
+/// A snapshot of the changes that affect instances, by host. The newest of each host come first.
+#[derive(Debug, Default)]
+pub(crate) struct InstanceChanges(SortedMap<Text, Vec<Arc<Change>>>);
 
-impl InstanceChanges<'_> {
+impl InstanceChanges {
     /// When an instance last changed, by itself or with its host.
     pub(crate) fn last(&self, host: &Text, service: &str) -> Option<Moment> {
-        self.0.get(&(host, None)).max(self.0.get(&(host, Some(service)))).copied()
+        let affects = |change: &&Arc<Change>| match &change.what {
+            ChangeKind::Services(services) => services.iter().any(|(label, _)| label == service),
+            _ => true,
+        };
+        self.0.get(host)?.iter().find(affects).map(|change| change.at)
+    }
+
+    /// The number of changes that [`last`](InstanceChanges::last) may look at for this host.
+    pub(crate) fn count(&self, host: &Text) -> usize {
+        self.0.get(host).map_or(0, Vec::len)
+    }
+
+    /// Bytes that it takes, roughly.
+    pub(crate) fn weight(&self) -> usize {
+        self.0.len() * 128
     }
 }
 
@@ -134,7 +150,8 @@ impl History {
         if changes.is_empty() {
             return;
         }
-        if let Some(Change { at, name: host, what: ChangeKind::Services(earlier) }) = self.changes.back_mut()
+        if let Some(Change { at, name: host, what: ChangeKind::Services(earlier) }) =
+            self.changes.back_mut().map(Arc::make_mut)
             && **host == *name
             && at.age(now) < HISTORY_MERGE
         {
@@ -152,7 +169,7 @@ impl History {
     fn add(&mut self, name: &[u8], what: ChangeKind, now: Instant) {
         // A start alone is not worth a write.
         self.revision += u64::from(what != ChangeKind::Started);
-        self.changes.push_back(Change { at: now.into(), name: name.into(), what });
+        self.changes.push_back(Arc::new(Change { at: now.into(), name: name.into(), what }));
         self.changes.drain(..self.changes.len().saturating_sub(HISTORY));
     }
 
@@ -161,7 +178,7 @@ impl History {
         for (at, name, what) in changes.take(HISTORY - self.changes.len()) {
             // The time of day may have been adjusted between the runs.
             let at = self.changes.front().map_or(at, |next| at.min(next.at));
-            self.changes.push_front(Change { at, name, what });
+            self.changes.push_front(Arc::new(Change { at, name, what }));
         }
     }
 
@@ -214,6 +231,10 @@ impl History {
 
     /// The changes of the last day, the newest first.
     pub(crate) fn recent(&self, now: Instant) -> impl Iterator<Item = &Change> {
+        self.shared(now).map(|change| &**change)
+    }
+
+    fn shared(&self, now: Instant) -> impl Iterator<Item = &Arc<Change>> {
         self.changes.iter().rev().take_while(move |change| change.at.age(now) < WHY_DAY)
     }
 
@@ -223,22 +244,14 @@ impl History {
     }
 
     /// The changes of the last day that affect instances of services.
-    pub(crate) fn instance_changes(&self, now: Instant) -> InstanceChanges<'_> {
-        let mut last = SortedMap::new();
-        for Change { at, name, what } in self.recent(now) {
-            match what {
-                ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Tags => {}
-                ChangeKind::Services(services) => {
-                    for (service, _) in services {
-                        last.entry((name, Some(service.as_str()))).or_insert(*at);
-                    }
-                }
-                _ => {
-                    last.entry((name, None)).or_insert(*at);
-                }
+    pub(crate) fn instance_changes(&self, now: Instant) -> InstanceChanges {
+        let mut by_host = SortedMap::<_, Vec<_>>::new();
+        for change in self.shared(now) {
+            if !matches!(change.what, ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Tags) {
+                by_host.entry(change.name.clone()).or_default().push(change.clone());
             }
         }
-        InstanceChanges(last)
+        InstanceChanges(by_host)
     }
 }
 
@@ -260,7 +273,7 @@ mod tests {
                 all.iter().map(|(label, state)| ((*label).to_owned(), Some(*state))).collect(),
             )
         };
-        let found: Vec<_> = history.changes.into_iter().map(|change| change.what).collect();
+        let found: Vec<_> = history.changes.into_iter().map(|change| change.what.clone()).collect();
         assert_eq!(found, [entry(&[("b", State::Well), ("a", State::Well)]), entry(&[("a", State::Ill)])]);
     }
 }

@@ -201,13 +201,13 @@ fn ask_unexplained_hosts(
     hosts.into_iter().take(HOSTS_ASKED).filter_map(report).collect()
 }
 
-fn lacks_reason(one: Instance<'_>, reasons: &Reasons<'_>) -> bool {
+fn lacks_reason(one: Instance<'_>, reasons: &Reasons) -> bool {
     matches!(one.health, Health::Unhealthy | Health::Starting) && reasons.check_output(one).is_none()
 }
 
 fn rows(
     all: &[Instance<'_>],
-    reasons: &Reasons<'_>,
+    reasons: &Reasons,
     cluster: &Status,
     reports: &SortedMap<Text, Status>,
 ) -> Vec<Row> {

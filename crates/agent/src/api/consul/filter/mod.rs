@@ -62,6 +62,11 @@ impl Expression {
         self.evaluate(&self.logic, element)
     }
 
+    /// The number of its comparisons.
+    pub(super) fn len(&self) -> usize {
+        self.comparisons.len()
+    }
+
     /// Bytes that it takes at most, roughly.
     pub(super) fn size(&self) -> usize {
         let patterns = self.comparisons.iter().filter(|one| matches!(one.test, Test::Matches(_))).count();

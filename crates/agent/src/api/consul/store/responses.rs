@@ -3,11 +3,12 @@
 use super::{Call, Form, Reshape};
 use crate::api::access::Grant;
 use crate::api::consul::json::encode;
+use crate::api::consul::lists::{ConsulList, Lists};
 use crate::api::consul::{refuse, with_index_and_leader};
 use crate::api::http::response::{JSON, Response};
-use crate::api::http::transfer::{List, Transfer};
+use crate::api::http::transfer::Transfer;
+use crate::api::listing::{Frame, Layout, Step};
 use crate::cx::request::KvFailure;
-use crate::limits::HTTP_PIECE_BYTES;
 use crate::model::encryption::{Fault, KeyFault};
 use crate::model::kv::{describe, session_text};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -43,6 +44,7 @@ impl Call {
         &self,
         outcome: &Result<Arc<Found>, KvFailure>,
         has_leader: bool,
+        lists: &mut Lists,
     ) -> Transfer {
         match *outcome {
             Ok(ref found) => {
@@ -50,7 +52,7 @@ impl Call {
                     Reshape::List(listing) => Arc::new(listing.names(found)),
                     Reshape::Choose(spellings) => Arc::new(spellings.choose(found)),
                 });
-                let mut transfer = self.success(reshaped.as_ref().unwrap_or(found));
+                let mut transfer = self.success(reshaped.as_ref().unwrap_or(found), lists);
                 transfer.response = with_index_and_leader(transfer.response, found.index, has_leader);
                 transfer
             }
@@ -73,29 +75,26 @@ impl Call {
         }
     }
 
-    fn success(&self, found: &Arc<Found>) -> Transfer {
-        let pairs = || found.entries().filter(|(key, _)| self.grant.covers(key, false)).map(pair);
-        let response = match (&self.form, pairs().next(), found.sessions().next()) {
-            (Form::Verdict, ..) => self.json(&true),
-            (Form::Entries | Form::Names | Form::Raw, None, _) => refuse(404, ""),
-            (Form::AllNames, None, _) => self.json(&json!([])),
-            (Form::Entries | Form::Names | Form::AllNames, ..) => {
-                return List::Keys(KeyList::new(self, found)).into();
-            }
-            (Form::Raw, Some(pair), _) => Response::new("text/plain", pair.value),
-            (Form::Transaction(_), ..) => {
-                let results: Vec<_> = pairs().map(|pair| SortedMap::from([("KV", pair)])).collect();
-                self.json(&SortedMap::from([("Results", Some(results)), ("Errors", None)]))
-            }
-            (Form::SessionId | Form::Renewal, _, None) => refuse(404, "Session id not found"),
-            (Form::SessionId, _, Some(new)) => self.json(&json!({"ID": session_text(new.id)})),
-            (Form::Renewal, _, Some(renewed)) => self.json(&[session(renewed)]),
-            (Form::Sessions(node), ..) => {
-                let all = found.sessions().filter(|one| node.as_ref().is_none_or(|node| one.node == *node));
-                self.json(&all.map(session).collect::<Value>())
-            }
+    fn success(&self, found: &Arc<Found>, lists: &mut Lists) -> Transfer {
+        let first = found.entries().find(|(key, _)| self.grant.covers(key, false));
+        let elements = match (&self.form, first, found.sessions().next()) {
+            (Form::Verdict, ..) => return self.json(&true).into(),
+            (Form::Entries | Form::Names | Form::Raw, None, _) => return refuse(404, "").into(),
+            (Form::Raw, Some((_, entry)), _) => return Response::new("text/plain", &*entry.value).into(),
+            (Form::SessionId | Form::Renewal, _, None) => return refuse(404, "Session id not found").into(),
+            (Form::SessionId, _, Some(new)) => return self.json(&json!({"ID": session_text(new.id)})).into(),
+            (Form::Renewal, _, Some(renewed)) => return self.json(&[session(renewed)]).into(),
+            (Form::Entries, ..) => Elements::Entries,
+            (Form::Names | Form::AllNames, ..) => Elements::Names,
+            (Form::Transaction(_), ..) => Elements::OfTransaction,
+            (Form::Sessions(node), ..) => Elements::Sessions(node.clone()),
         };
-        response.into()
+
+        let results =
+            Results { found: found.clone(), elements, grant: self.grant.clone(), is_pretty: self.is_pretty };
+        let is_same =
+            |list: &ConsulList| matches!(list, ConsulList::Results(other) if other.is_same(&results));
+        lists.share(is_same, || ConsulList::Results(results.clone())).into()
     }
 
     fn json(&self, value: &impl Serialize) -> Response {
@@ -103,46 +102,63 @@ impl Call {
     }
 }
 
-/// The keys of a result that a client may read. There is at least one.
-#[derive(Debug)]
-pub(crate) struct KeyList {
-    pub(in crate::api) found: Arc<Found>,
-    /// Position of the item with which the next piece begins.
-    next: usize,
+/// The items of a result that a client may read. All watchers of a scope get the same result.
+#[derive(Clone, Debug)]
+pub(in crate::api::consul) struct Results {
+    found: Arc<Found>,
+    elements: Elements,
     grant: Grant,
-    has_values: bool,
     is_pretty: bool,
 }
 
-impl KeyList {
-    fn new(call: &Call, found: &Arc<Found>) -> KeyList {
-        let (grant, has_values) = (call.grant.clone(), call.form == Form::Entries);
-        KeyList { found: found.clone(), next: 0, grant, has_values, is_pretty: call.is_pretty }
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Elements {
+    Entries,
+    Names,
+    OfTransaction,
+    /// Those of this host, or of all.
+    Sessions(Option<Text>),
+}
+
+impl Results {
+    fn is_same(&self, other: &Results) -> bool {
+        Arc::ptr_eq(&self.found, &other.found)
+            && (&self.elements, &self.grant, self.is_pretty)
+                == (&other.elements, &other.grant, other.is_pretty)
     }
 
-    /// The next piece of JSON, and whether it is the last.
-    pub(in crate::api) fn next_piece(&mut self) -> (Vec<u8>, bool) {
-        let (mut bytes, end) = (Vec::new(), if self.is_pretty { "\n]\n" } else { "]" });
-        for (position, item) in self.found.items.iter().enumerate().skip(self.next) {
-            let pair = match item {
-                Item::Key(key, entry) if self.grant.covers(key, false) => pair((key, entry)),
-                _ => continue,
-            };
-            if bytes.len() >= HTTP_PIECE_BYTES {
-                return (bytes, false);
+    pub(in crate::api::consul) fn weight(&self) -> usize {
+        self.found.weight()
+    }
+
+    pub(in crate::api::consul) fn step(&self, step: &mut Step) -> bool {
+        let frame = match self.elements {
+            Elements::OfTransaction if self.is_pretty => Frame {
+                open: "{\n  \"Errors\": null,\n  \"Results\": [",
+                close: "]\n}\n",
+                layout: Layout::Indented(2),
+            },
+            Elements::OfTransaction => Frame::compact(r#"{"Errors":null,"Results":["#, "]}"),
+            _ => Frame::array(self.is_pretty),
+        };
+
+        step.json(frame, self.found.items.len(), |unit, step| {
+            step.spend(1);
+            match (&self.found.items[unit], &self.elements) {
+                (Item::Key(key, _), _) if !self.grant.covers(key, false) => {}
+                (Item::Key(key, entry), Elements::Entries) => step.element(&pair((key, entry))),
+                (Item::Key(key, _), Elements::Names) => step.element(&String::from_utf8_lossy(key)),
+                (Item::Key(key, entry), Elements::OfTransaction) => {
+                    step.element(&SortedMap::from([("KV", pair((key, entry)))]));
+                }
+                (Item::Session(one), Elements::Sessions(node))
+                    if node.as_ref().is_none_or(|node| one.node == *node) =>
+                {
+                    step.element(&session(one));
+                }
+                _ => {}
             }
-            // In an array of its own, the element gets the right indentation.
-            let array = if self.has_values {
-                encode(&[pair], self.is_pretty)
-            } else {
-                encode(&[pair.key], self.is_pretty)
-            };
-            bytes.push(if self.next == 0 { b'[' } else { b',' });
-            bytes.extend_from_slice(&array[1..array.len() - end.len()]);
-            self.next = position + 1;
-        }
-        bytes.extend_from_slice(end.as_bytes());
-        (bytes, true)
+        })
     }
 }
 

@@ -1,0 +1,22 @@
+//! Bounds for responses that list the cluster or the store.
+
+use villein_core::time::Duration;
+
+/// Work after which a step of a list ends, in looks at an element. That takes a few milliseconds.
+pub(crate) const STEP_WORK: usize = 4096;
+
+/// Work for an element that is decoded, filtered or encoded, in the same unit.
+pub(crate) const ELEMENT_WORK: usize = 16;
+
+/// Bytes after which a step ends. A client that stops reading holds about this much output.
+pub(crate) const STEP_BYTES: usize = 256 << 10;
+
+/// Bytes of encoded pieces that each protocol keeps, and again of the snapshots that nobody reads. Clients that are further
+/// apart than this encode their pieces themselves.
+pub(crate) const LISTING_CACHE_BYTES: usize = 8 << 20;
+
+/// Bytes at the beginning of a list that are kept for a later client. The rest is kept only while several clients read it.
+pub(crate) const LISTING_KEPT_BYTES: usize = 2 << 20;
+
+/// Interval after which a list that no client has asked for is dropped.
+pub(crate) const LISTING_SWEEP: Duration = Duration::from_secs(5);
