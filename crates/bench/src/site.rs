@@ -37,7 +37,8 @@ const DEFERRAL: Duration = Duration::from_millis(1200);
 
 const POLL: Duration = Duration::from_millis(200);
 
-const HTTP_PORT: u16 = 7380;
+pub(crate) const HTTP_PORT: u16 = 7380;
+pub(crate) const CONSUL_PORT: u16 = 8500;
 
 /// Most hosts that one request names.
 const NAMES_PER_REQUEST: usize = 50;

@@ -40,6 +40,8 @@ pub(crate) struct Server {
     pub(crate) members: Vec<Member>,
     /// Whether the members tell the agent that its catalog differs, so that it fetches their lists.
     pub(crate) offers_lists: bool,
+    /// How often the agent gets each message.
+    pub(crate) copies: usize,
     /// Number of reports that the agent has got for `status`.
     pub(crate) reports: usize,
     /// When the agent last passed on that a member is alive.
@@ -70,6 +72,7 @@ impl Server {
         Server {
             members: Vec::new(),
             offers_lists: false,
+            copies: COPIES,
             reports: 0,
             last_gossip: Instant::now(),
             numbers: HashMap::new(),
@@ -188,7 +191,7 @@ impl Server {
 
     fn gossip(&mut self, messages: &[Message<'_>]) {
         let datagram = self.packets.seal(self.dialect, messages);
-        for _ in 0..COPIES {
+        for _ in 0..self.copies {
             let _ = self.sockets[RELAY].send_to(&datagram, (host(0), PORT));
         }
     }

@@ -4,6 +4,8 @@
 
 mod costs;
 mod load_balancer;
+mod requests;
+mod templates;
 mod waits;
 mod writes;
 
@@ -38,6 +40,8 @@ enum Part {
     Plain,
     Bursts,
     Balancer,
+    Requests,
+    Templates,
     Writes,
 }
 
@@ -86,7 +90,12 @@ fn timed_parts(run: &Run<'_>, figures: &mut Figures) -> Outcome {
     }
 
     if has(run, Part::Bursts) {
-        costs::bursts(&mut start(run, "no-containers", large, 0)?, figures)?;
+        costs::bursts(&mut start(run, "no-containers", large, 0)?, 1.0, figures)?;
+
+        // Serf's work depends on the copies that it must discard, and Villein takes missing ones for loss.
+        let mut site = start(run, "sent-once", large, 0)?;
+        site.emulator.lock().copies = 1;
+        costs::bursts(&mut site, 0.5, figures)?;
     }
 
     if has(run, Part::Balancer) {
@@ -94,6 +103,13 @@ fn timed_parts(run: &Run<'_>, figures: &mut Figures) -> Outcome {
         if let Some(base) = plain_container {
             put_ratio(&format!("balancer-{large}: container-change against plain"), costs[1], base, figures);
         }
+    }
+
+    if has(run, Part::Requests) {
+        requests::measure(run, large, figures)?;
+    }
+    if has(run, Part::Templates) {
+        templates::measure(run, large, figures)?;
     }
     Ok(())
 }

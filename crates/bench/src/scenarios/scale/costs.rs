@@ -85,20 +85,21 @@ pub(super) fn single(
     Ok(costs)
 }
 
-pub(super) fn bursts(site: &mut Site, figures: &mut Figures) -> Outcome {
+/// The target is this share of the reference's CPU time.
+pub(super) fn bursts(site: &mut Site, share: f64, figures: &mut Figures) -> Outcome {
     let idle = idle_rate(site, figures)?;
     for change in [Change::Failure, Change::Return] {
         let burst = Burst::new(site, change)?;
         let total = cost(site, &burst.name, idle, || burst.send(site))?;
         figures.put(row(site, &format!("{}, CPU time", burst.name)), Unit::Seconds, total);
-        figures.target(Target::AtMost(1.0));
+        figures.target(Target::AtMost(share));
         burst.finish(site, figures)?;
     }
     Ok(())
 }
 
 /// The CPU time of an idle second. It is a median, so that late work from the start is not subtracted from every change.
-fn idle_rate(site: &Site, figures: &mut Figures) -> Outcome<f64> {
+pub(super) fn idle_rate(site: &Site, figures: &mut Figures) -> Outcome<f64> {
     let second = |_| {
         let before = site.cpu()?;
         thread::sleep(Duration::from_secs(1));
@@ -111,7 +112,7 @@ fn idle_rate(site: &Site, figures: &mut Figures) -> Outcome<f64> {
     Ok(rate)
 }
 
-fn cost(site: &Site, what: &str, idle_rate: f64, work: impl FnOnce() -> Outcome) -> Outcome<f64> {
+pub(super) fn cost(site: &Site, what: &str, idle_rate: f64, work: impl FnOnce() -> Outcome) -> Outcome<f64> {
     site.wait_until_asleep()?;
     let begin = Instant::now();
     let before = site.cpu()?;

@@ -11,7 +11,7 @@ use crate::http::Client;
 use crate::network;
 use crate::process::peak_anonymous_memory;
 use crate::resolver::Resolver;
-use crate::site::{CONTAINERS, Directories, Outcome, Site, get, wait_until};
+use crate::site::{CONSUL_PORT, CONTAINERS, Directories, Outcome, Site, get, wait_until};
 use serde_json::json;
 use std::convert::identity;
 use std::net::IpAddr;
@@ -20,8 +20,6 @@ use std::{fs, thread};
 use villein_sim::statistics::median;
 
 const TEMPLATE: &str = include_str!("../../../../dist/examples/haproxy.cfg.j2");
-
-const CONSUL_PORT: u16 = 8500;
 
 const MEMORY_TARGET: f64 = (70 << 20) as f64;
 const DNS_TARGET_SECONDS: f64 = 0.001;

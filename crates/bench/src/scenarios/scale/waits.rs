@@ -68,17 +68,13 @@ pub(super) fn during_changes(
 
 pub(super) fn during_burst(site: &mut Site, change: Change, figures: &mut Figures) -> Outcome {
     let burst = Burst::new(site, change)?;
-    let mut longest = Wait::default();
-    while_pinging(site, &burst.name, &mut longest, || burst.send(site))?;
-    put(site, &burst.name, longest, figures);
+    during(site, &burst.name, || burst.send(site), figures)?;
     burst.finish(site, figures)
 }
 
 pub(super) fn during_status(site: &Site, figures: &mut Figures) -> Outcome {
     site.emulator.lock().reports = 0;
-    let mut longest = Wait::default();
-    while_pinging(site, "status", &mut longest, || get("/v1/status").map(drop))?;
-    put(site, "status", longest, figures);
+    during(site, "status", || get("/v1/status").map(drop), figures)?;
 
     let server = site.emulator.lock();
     let live = server.members.iter().filter(|member| member.is_up).count();
@@ -88,6 +84,18 @@ pub(super) fn during_status(site: &Site, figures: &mut Figures) -> Outcome {
         live.saturating_sub(server.reports) as f64,
     );
     figures.target(Target::Within(0.0));
+    Ok(())
+}
+
+pub(super) fn during(
+    site: &Site,
+    what: &str,
+    work: impl FnOnce() -> Outcome,
+    figures: &mut Figures,
+) -> Outcome {
+    let mut longest = Wait::default();
+    while_pinging(site, what, &mut longest, work)?;
+    put(site, what, longest, figures);
     Ok(())
 }
 
