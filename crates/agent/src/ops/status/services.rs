@@ -106,12 +106,12 @@ impl<'a> Services<'a> {
         for name in outages.failed(cx).flat_map(|(host, _)| &host.services) {
             self.entry(name).reported_failed += 1;
         }
-        let retired = Retirement::all_in(cx.lists);
-        for (name, age) in outages
-            .departed(cx.clock.now)
-            .filter(|(name, _)| !retired.contains_key(&ServiceName((*name).to_owned())))
-        {
-            self.add_departed(name, age);
+        let mut retirements = None;
+        for (name, age) in outages.departed(cx.clock.now) {
+            let retired = retirements.get_or_insert_with(|| Retirement::all_in(cx.lists));
+            if !retired.contains_key(&ServiceName(name.to_owned())) {
+                self.add_departed(name, age);
+            }
         }
     }
 
