@@ -2,7 +2,7 @@
 
 use super::{Run, row, waits};
 use crate::cluster::{host, name, rpc_addr};
-use crate::emulator::{Change, KEY};
+use crate::emulator::Change;
 use crate::figures::{Figures, Unit};
 use crate::http::{Client, read_line};
 use crate::lines::Lines;
@@ -27,6 +27,7 @@ const CONTAINERS: usize = 39;
 const VALUE_BYTES: usize = 560;
 
 const PREFIX: &str = "secret/";
+const PREFIX_KEY: &str = "ra8j+bp0izu734Xd9m4NF6c+59/nJbpodw/YaFqjAQE=";
 const TOKEN: &str = "a token for a benchmark is no secret";
 
 /// Clients that block on the same resource, as the Traefik of several load balancers does.
@@ -82,7 +83,7 @@ fn start(run: &Run<'_>, hosts: usize) -> Outcome<Site> {
         "consul_addr": [format!("{}:{CONSUL_PORT}", host(0))], "accept_single_voter": true,
         "kv_tokens": [{"token": TOKEN, "prefix": PREFIX, "access": "read"}],
         "encrypted_prefixes": [{"prefix": PREFIX}],
-        "kv_keys": [{"prefix": PREFIX, "id": "first", "key": KEY, "encrypts": true}],
+        "kv_keys": [{"prefix": PREFIX, "id": "first", "key": PREFIX_KEY, "encrypts": true}],
     });
     let mut site =
         Site::start(run, Directories::new(run, &format!("requests-{hosts}"))?, settings, identity)?;

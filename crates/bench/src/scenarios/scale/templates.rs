@@ -21,8 +21,12 @@ enum Style {
 }
 
 pub(super) fn measure(run: &Run<'_>, hosts: usize, figures: &mut Figures) -> Outcome {
-    let styles = [Style::ByName, Style::WithKey];
-    let costs = together(&styles, figures, |style, figures| failure_cost(run, hosts, *style, figures))?;
+    // One after the other, because the members of both would need too many descriptors.
+    let mut costs = Vec::new();
+    for style in [Style::ByName, Style::WithKey] {
+        costs
+            .extend(together(&[style], figures, |style, figures| failure_cost(run, hosts, *style, figures))?);
+    }
     put_ratio(
         "templates: unrelated failure, services.NAME against the key service",
         costs[0],
