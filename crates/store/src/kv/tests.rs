@@ -1,4 +1,4 @@
-//! The limits and the bookkeeping. `cargo xtask sim store` checks the verbs against a model.
+//! The conditions of the verbs, the limits and the bookkeeping. `cargo xtask sim store` checks the verbs against a model.
 
 use super::data::TOMBSTONES;
 use super::receipts::TOTAL;
@@ -37,6 +37,48 @@ impl Store {
 
 fn op(verb: Verb, key: impl std::fmt::Display) -> Op {
     Op::new(verb, key.to_string().into())
+}
+
+#[test]
+fn each_verb_has_its_condition() {
+    use Conflict::{Exists, Locked, Missing, Modified, NoSession, NotHeld};
+    // Both keys are written at this index. Session 1 holds one of them, and session 2 nothing.
+    const INDEX: u64 = 3;
+    let mut store = Store::default();
+    assert_eq!((store.open(1), store.open(2)), (Ok(()), Ok(())));
+    assert_eq!(store.run([op(Verb::Set, "free"), op(Verb::Lock(1), "held")]), Ok(()));
+
+    let always = [None; 3];
+    for (verb, expected) in [
+        (Verb::Set, always),
+        (Verb::Delete, always),
+        (Verb::DeleteTree, always),
+        (Verb::GetOrEmpty, always),
+        (Verb::GetTree, always),
+        (Verb::Get, [Some(Missing), None, None]),
+        (Verb::Cas(0), [None, Some(Exists), Some(Exists)]),
+        (Verb::Cas(INDEX), [Some(Missing), None, None]),
+        (Verb::Cas(INDEX + 1), [Some(Missing), Some(Modified), Some(Modified)]),
+        (Verb::DeleteCas(INDEX), always),
+        (Verb::DeleteCas(0), [None, Some(Modified), Some(Modified)]),
+        (Verb::DeleteCas(INDEX - 1), [None, Some(Modified), Some(Modified)]),
+        (Verb::CheckNotExists, [None, Some(Exists), Some(Exists)]),
+        (Verb::CheckIndex(INDEX), [Some(Missing), None, None]),
+        (Verb::CheckIndex(INDEX - 1), [Some(Missing), Some(Modified), Some(Modified)]),
+        (Verb::Lock(1), always),
+        (Verb::Lock(2), [None, None, Some(Locked)]),
+        (Verb::Lock(9), [Some(NoSession); 3]),
+        (Verb::Unlock(1), [Some(NotHeld), Some(NotHeld), None]),
+        (Verb::Unlock(2), [Some(NotHeld); 3]),
+        (Verb::CheckSession(1), [Some(Missing), Some(NotHeld), None]),
+        (Verb::CheckSession(2), [Some(Missing), Some(NotHeld), Some(NotHeld)]),
+    ] {
+        for (key, conflict) in ["absent", "free", "held"].into_iter().zip(expected) {
+            let mut copy = Store { data: store.data.clone(), index: store.index };
+            let expected = conflict.map_or(Ok(()), |conflict| Err(Error::Conflict(0, conflict)));
+            assert_eq!(copy.run([op(verb, key)]), expected, "{verb:?} of {key}");
+        }
+    }
 }
 
 #[test]

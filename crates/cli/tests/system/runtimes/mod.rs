@@ -18,3 +18,4 @@ mod restarts;
 mod rpc_clients;
 mod selection;
 mod validate;
+mod write_order;

@@ -449,6 +449,49 @@ fn stream_errors_use_serfs_messages() {
     }
 }
 
+/// Each dialect and each layer begins with a byte of its own.
+#[test]
+fn node_with_keys_refuses_every_unencrypted_message() {
+    const ENCRYPTED: u8 = 10;
+    const LABEL: u8 = 0xf4;
+    let mut keyed = codec(b"", Some(KEY), false);
+    for first in (0..=u8::MAX).filter(|first| ![ENCRYPTED, LABEL].contains(first)) {
+        let bytes = [&[first][..], &[0; 64]].concat();
+        for side in [Side::Accepted, Side::Dialed] {
+            assert_eq!(read(side, &mut keyed, &bytes), Err(StreamRefusal::NotEncrypted), "{first}");
+        }
+        assert!(
+            matches!(open(&mut keyed, &bytes), Err(Refusal::NotEncrypted | Refusal::Undecryptable)),
+            "{first}"
+        );
+    }
+}
+
+/// A machine that is restored from an image draws the same random numbers again. A nonce that came twice would reveal both
+/// messages, and let anybody forge further ones.
+#[test]
+fn nonce_depends_on_the_message_and_its_label() {
+    let nonces = |label: &[u8], message: &[u8], rng: &mut Rng| {
+        let mut codec = codec(label, Some(KEY), false);
+        let packet = made(|out| codec.seal(&batch(&[message]), false, rng, out));
+        let stream = made(|out| codec.seal_stream(message, false, rng, out));
+        // The label comes first in a packet, and the length in a stream. Then the version precedes the nonce.
+        [packet[2 + label.len() + 1..][..12].to_vec(), stream[5 + 1..][..12].to_vec()]
+    };
+    let restored = || Rng::new([1; 32]);
+
+    let mut running = restored();
+    let first = nonces(b"east", b"\x08one", &mut running);
+    assert_eq!(nonces(b"east", b"\x08one", &mut restored()), first);
+    for other in [
+        nonces(b"east", b"\x08two", &mut restored()),
+        nonces(b"west", b"\x08one", &mut restored()),
+        nonces(b"east", b"\x08one", &mut running),
+    ] {
+        assert!(other[0] != first[0] && other[1] != first[1]);
+    }
+}
+
 #[test]
 fn a_response_has_no_label_header() {
     let (mut east, mut rng) = (codec(b"east", Some(KEY), false), Rng::new([1; 32]));
