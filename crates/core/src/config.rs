@@ -141,7 +141,7 @@ pub struct Config {
     /// at the same times.
     pub native: bool,
     /// Whether a node that uses the native dialect also takes [calls](crate::command::Command::Call). Without this it
-    /// announces the same as release 0.1.0.
+    /// announces the same as release 0.1.0. Agents do not call a node that a program drives.
     pub takes_calls: bool,
     /// Whether packets and streams are compressed when sent. Received ones are always decompressed.
     pub compression: bool,
@@ -200,10 +200,10 @@ pub struct Config {
 }
 
 impl Config {
-    /// The protocol versions that this node announces.
+    /// The protocol versions that a [`Node`](crate::Node) with these settings announces. An agent adds what it implements itself.
     pub fn versions(&self) -> Versions {
         match (self.native, self.takes_calls) {
-            (true, true) => Versions::native(self.protocol),
+            (true, true) => Versions::bare(self.protocol),
             (true, false) => Versions::without_calls(self.protocol),
             (false, _) => Versions::ours(self.protocol),
         }

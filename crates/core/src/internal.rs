@@ -89,16 +89,31 @@ pub fn hurry_snapshot(node: &mut Node, now: Instant) {
     node.due = earliest([node.due, node.serf.hurry_snapshot(now)]);
 }
 
-/// Does what [`new_node`] does, for an application that has a [`Catalog`](catalog::Catalog). The node announces that, unless
+/// Does what [`new_node`] does, for an agent. The node announces that, unless it speaks an older dialect.
+pub fn new_agent_node(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
+    Node::announcing(config.versions().with_agent(), config, seed, snapshot, now)
+}
+
+/// Whether a program drives the node of a member without an agent.
+pub fn is_bare(versions: Versions) -> bool {
+    versions.is_bare()
+}
+
+/// Whether a member takes calls, and has an agent that understands those of other agents.
+pub fn answers_agents(versions: Versions) -> bool {
+    versions.take_calls() && !versions.is_bare()
+}
+
+/// Does what [`new_agent_node`] does, for one that has a [`Catalog`](catalog::Catalog). The node announces that, unless
 /// it speaks an older dialect.
 pub fn new_node_with_catalog(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
-    let versions = config.versions().with_catalog();
+    let versions = config.versions().with_agent().with_catalog();
     Node::announcing(versions, config, seed, snapshot, now)
 }
 
 /// Does what [`new_node_with_catalog`] does, for a node inside a program.
 pub fn new_embedded_node(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
-    Node::announcing(config.versions().with_catalog().embedded(), config, seed, snapshot, now)
+    Node::announcing(config.versions().with_agent().with_catalog().embedded(), config, seed, snapshot, now)
 }
 
 /// The names of such members at this address.
@@ -177,6 +192,16 @@ pub fn tracks_leaders(versions: Versions) -> bool {
 /// Whether a member with these versions understands managed voters.
 pub fn knows_store(versions: Versions) -> bool {
     tracks_leaders(versions)
+}
+
+/// A value that changes with the [`standings`](Node::standings), except for the incarnation of a node that is gone.
+pub fn standings_version(node: &Node) -> [u64; 3] {
+    [node.swim.table().changes(), node.swim.table().len() as u64, node.incarnations()]
+}
+
+/// A value that is equal on all nodes that know the same live nodes, at the same incarnations.
+pub fn live_fingerprint(node: &Node) -> u64 {
+    node.incarnations()
 }
 
 /// A value that changes whenever [`Peer::all`](catalog::Peer::all) may.
@@ -267,4 +292,9 @@ pub mod election {
 /// The voter list, and an agent's link to the replicated log.
 pub mod store {
     pub use crate::store::*;
+}
+
+/// The fuzz targets of the decoders.
+pub mod fuzz {
+    pub use crate::wire::fuzz::{canary, check_message, native_decoder, serf_decoder};
 }

@@ -5,8 +5,8 @@
 //!
 //! # A node on a socket
 //!
-//! A driver feeds inputs to the node and performs the actions that it returns. This example runs a single node; other
-//! nodes can join it by passing its address to [`Command::Join`](command::Command::Join).
+//! A driver feeds inputs to the node and performs the actions that it returns. This outline has only the datagrams, and ends at its
+//! first event. To join a cluster, a driver also needs streams: `examples/node.rs` is a complete one.
 //!
 //! ```
 //! use std::net::UdpSocket;

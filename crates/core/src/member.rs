@@ -101,6 +101,10 @@ impl Versions {
     /// The highest memberlist protocol of nodes whose applications also replicate the leaders of duties.
     pub(crate) const LEADERS: u8 = 10;
 
+    /// The highest Serf protocol of a node that a program drives without an agent. Serf's protocols end at 5, and all agents accept
+    /// a node that claims to understand more.
+    const BARE: u8 = 7;
+
     /// Versions that one of Serf's agents announces when it speaks Serf protocol `serf`.
     pub const fn ours(serf: u8) -> Versions {
         Versions([1, 5, 2, 2, 5, serf])
@@ -111,9 +115,20 @@ impl Versions {
         Versions([1, Versions::NATIVE, 2, 2, 5, serf])
     }
 
-    /// The same versions, with all added that this release understands.
+    /// The same versions, with all added that [`Node`](crate::Node) implements by itself. Agents of every release ask a member
+    /// about drains and problems from [`HEED`](Versions::HEED) on, so this stays below, and has a mark for the absences.
+    pub(crate) const fn bare(serf: u8) -> Versions {
+        Versions([1, Versions::CALLS, 2, 2, Versions::BARE, serf])
+    }
+
+    /// The same versions, for a node whose application is an agent.
     pub const fn native(serf: u8) -> Versions {
         Versions([1, Versions::HEED, 2, 2, 5, serf])
+    }
+
+    /// These versions for a node whose application is an agent.
+    pub(crate) const fn with_agent(self) -> Versions {
+        if self.is_bare() { Versions::native(self.0[5]) } else { self }
     }
 
     /// These versions for a node with a catalog and the leaders of duties, which need all that came before them.
@@ -124,11 +139,15 @@ impl Versions {
         self
     }
 
-    /// These versions for a node inside a program, whose services end with it. Serf's protocols end at 5, and all agents accept
-    /// a node that claims to understand more.
+    /// These versions for a node inside a program, whose services end with it.
     pub(crate) const fn embedded(mut self) -> Versions {
         self.0[4] = 6;
         self
+    }
+
+    /// Whether a program drives the node without an agent.
+    pub(crate) const fn is_bare(self) -> bool {
+        self.memberlist_max() == Versions::CALLS && self.0[4] == Versions::BARE
     }
 
     /// Whether the node's application replicates the catalog.
@@ -153,12 +172,12 @@ impl Versions {
 
     /// Whether the node understands the mention of an event.
     pub(crate) const fn know_mentions(self) -> bool {
-        self.memberlist_max() >= Versions::HEED
+        self.memberlist_max() >= Versions::HEED || self.is_bare()
     }
 
     /// Whether the node announces its absences, and understands those of others.
     pub const fn know_absences(self) -> bool {
-        self.memberlist_max() >= Versions::HEED
+        self.memberlist_max() >= Versions::HEED || self.is_bare()
     }
 
     /// Highest memberlist protocol that the node understands.

@@ -42,8 +42,8 @@ use villein_core::Node;
 use villein_core::command::CommandId;
 use villein_core::internal::catalog::{Catalog, Lists};
 use villein_core::internal::{
-    Snapshot, bar, collect_unmerged_events, earliest, new_embedded_node, new_node, new_node_with_catalog,
-    seal,
+    Snapshot, bar, collect_unmerged_events, earliest, new_agent_node, new_embedded_node,
+    new_node_with_catalog, seal,
 };
 use villein_core::io as node_io;
 use villein_core::member::Event;
@@ -189,7 +189,7 @@ fn create_node(
     } else if capabilities.catalog {
         new_node_with_catalog
     } else {
-        new_node
+        new_agent_node
     };
     let mut node = new_node(settings.node.clone(), seed, snapshot, now);
     collect_unmerged_events(&mut node);

@@ -6,7 +6,7 @@ use crate::text::time::span;
 use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::internal::store::{Leadership, Link, Phase, ReplicaId, Seat, UnownedLog, VoterList};
-use villein_core::internal::{MemberHead, knows_store};
+use villein_core::internal::{MemberHead, answers_agents, knows_store};
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -188,7 +188,7 @@ pub(crate) fn why_no_calls(member: &Member, node: &Node) -> &'static str {
 /// Whether a member's release has leases, but no managed voters.
 pub(crate) fn lacks_store<'a>(member: impl Into<MemberHead<'a>>) -> bool {
     let versions = member.into().versions;
-    versions.take_calls() && !knows_store(versions)
+    answers_agents(versions) && !knows_store(versions)
 }
 
 pub(crate) fn zone(member: &Member) -> Text {

@@ -75,7 +75,7 @@ impl Table {
     }
 
     /// A counter that stays the same only while no node changes its address, its state or its attributes.
-    pub(super) fn changes(&self) -> u64 {
+    pub(crate) fn changes(&self) -> u64 {
         self.changes
     }
 

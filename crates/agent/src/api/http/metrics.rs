@@ -17,6 +17,7 @@ use crate::ops::status::services::Services;
 use crate::ops::status::{certificates, flapping_members, local};
 use crate::text::escape;
 use std::fmt::Write as _;
+use villein_core::internal::answers_agents;
 use villein_core::internal::store::{Leadership, Link, VoterList};
 use villein_core::limits::SERF_QUEUE;
 use villein_core::member::Status;
@@ -172,7 +173,7 @@ fn of_faults(page: &mut Page, services: &Services<'_>, view: View<'_>, cx: &Cx<'
     let is_missing = |voter: &&Text| {
         cx.node.member(voter).is_none_or(|member| match member.status {
             Status::Alive => {
-                !member.versions.take_calls() && cx.node.absence(voter).is_none() && !cx.node.awaits(voter)
+                !answers_agents(member.versions) && cx.node.absence(voter).is_none() && !cx.node.awaits(voter)
             }
             Status::Failed => false,
             _ => cx.node.absence(voter).is_none(),

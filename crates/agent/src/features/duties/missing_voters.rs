@@ -4,6 +4,7 @@ use crate::cx::Cx;
 use crate::limits::VOTER_MISSING;
 use crate::model::voters::why_no_calls;
 use crate::text::escape;
+use villein_core::internal::answers_agents;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -26,7 +27,7 @@ impl MissingVoters {
                 Some(member) if member.status != Status::Alive => {
                     format!("its status is '{}'", member.status.name())
                 }
-                Some(member) if !member.versions.take_calls() => why_no_calls(&member, cx.node).to_owned(),
+                Some(member) if !answers_agents(member.versions) => why_no_calls(&member, cx.node).to_owned(),
                 Some(_) => {
                     self.0.remove(voter);
                     continue;

@@ -61,10 +61,10 @@ use crate::model::peer::{KnownLeases, PeerMessage, trailer};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
-use villein_core::internal::{earliest, is_expelled};
+use villein_core::internal::{answers_agents, earliest, is_expelled};
 use villein_core::io::StreamId;
 use villein_core::lease::{self, Leases, WantId};
-use villein_core::member::{CallNews, Member, MemberEventKind, Versions};
+use villein_core::member::{CallNews, Member, MemberEventKind};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -217,7 +217,7 @@ impl Duties {
                     }
                 }
                 lease::Action::Spread(bytes) => {
-                    self.broadcast.begin(packed(cx.node.name(), &bytes), Versions::take_calls, cx);
+                    self.broadcast.begin(packed(cx.node.name(), &bytes), answers_agents, cx);
                 }
                 lease::Action::Save(bound) => saved.extend(self.storage.save(bound, cx)),
                 lease::Action::SaveTime(time) => saved.extend(self.storage.save_time(time, cx)),

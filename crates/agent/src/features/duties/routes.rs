@@ -7,6 +7,7 @@ use super::address;
 use crate::cx::Cx;
 use crate::limits::LEASE_WAYS;
 use std::net::SocketAddr;
+use villein_core::internal::answers_agents;
 use villein_core::text::Text;
 use villein_sorted::internal::SortedMap;
 
@@ -32,7 +33,7 @@ impl Routes {
     /// has left answers until it ends, and if it was restarted the next one does.
     pub(super) fn to(&self, name: &[u8], cx: &Cx<'_>) -> Option<SocketAddr> {
         match cx.node.member(name) {
-            Some(member) => member.versions.take_calls().then(|| address(&member)),
+            Some(member) => answers_agents(member.versions).then(|| address(&member)),
             None => self.0.get(name).copied().or_else(|| cx.voters.address(name)),
         }
     }

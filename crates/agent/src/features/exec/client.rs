@@ -13,6 +13,7 @@ use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::exchange_error::ExchangeError;
+use villein_core::internal::answers_agents;
 use villein_core::io::StreamId;
 use villein_core::member::{Absence, CallNews, Status};
 use villein_rpc::response::{ExecEnd, ExecRecord};
@@ -64,7 +65,7 @@ impl Requests {
             self.postponed.insert(client, (asked, signing));
             return;
         }
-        if !member.versions.take_calls() {
+        if !answers_agents(member.versions) {
             return refuse("it runs Serf or Villein before 0.2, which does not support 'exec'", cx);
         }
         let request = PeerMessage::Run(Request {

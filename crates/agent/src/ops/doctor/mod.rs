@@ -29,6 +29,7 @@ use crate::model::remedy;
 use crate::ops::{Input, View};
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
+use villein_core::internal::answers_agents;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::note::Note;
@@ -153,7 +154,7 @@ impl Doctor {
         let round = self.rng.u64();
         let mut left = 0;
         for member in members {
-            if !member.versions.take_calls() {
+            if !answers_agents(member.versions) {
                 findings.push(problems::untested(&member, cx));
                 continue;
             }
@@ -386,7 +387,7 @@ impl Doctor {
 
 /// Passes a question on to another member.
 fn pass_on(asking: StreamId, node: &[u8], question: Examine<'_>, cx: &mut Cx<'_>) {
-    let member = cx.node.member(node).filter(|member| member.versions.take_calls());
+    let member = cx.node.member(node).filter(|member| answers_agents(member.versions));
     match member {
         Some(member) => {
             let to = SocketAddr::new(member.addr.ip(), member.port);

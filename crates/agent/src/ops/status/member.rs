@@ -19,6 +19,7 @@ use crate::model::problem::row::Scope;
 use crate::model::service::Instance;
 use crate::ops::View;
 use crate::ops::why::absence;
+use villein_core::internal::is_bare;
 use villein_core::member::{Absence, Member};
 use villein_core::text::Text;
 use villein_rpc::internal::problems::Status;
@@ -132,6 +133,7 @@ fn about(member: &Member, report: Option<&HostReport>, view: View<'_>, cx: &Cx<'
     let release = match report {
         Some(report) => Some(report.version.as_str()),
         None if !member.versions.are_native() => Some("Serf, or Villein with -dialect=serf: not queried"),
+        None if is_bare(member.versions) => Some("a program without an agent: not queried"),
         None if !member.versions.can_heed() => Some("Villein before 0.3: not queried"),
         None => None,
     };

@@ -17,7 +17,7 @@ use crate::model::problem::{Age, Code, Placed, Problem, Severity, counted, folde
 use crate::model::remedy::{self, Remedy};
 use crate::model::service::{self, Health, ServiceName, endpoint};
 use crate::ops::View;
-use villein_core::internal::MemberHead;
+use villein_core::internal::{MemberHead, is_bare};
 use villein_core::member::{Member, Status as State};
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -304,9 +304,14 @@ fn not_asked(hosts: &[MemberHead<'_>], gathered: &Gathered, cx: &Cx<'_>) -> Vec<
     });
     let (late, old): (Vec<&MemberHead<'_>>, Vec<&MemberHead<'_>>) =
         unasked.partition(|host| host.versions.can_heed());
-    let groups = [(old, "Serf or an older release"), (late, "not reached in time")]
-        .into_iter()
-        .filter(|(hosts, _)| !hosts.is_empty());
+    let (bare, old): (Vec<_>, Vec<_>) = old.into_iter().partition(|host| is_bare(host.versions));
+    let groups = [
+        (old, "Serf or an older release"),
+        (bare, "a program without an agent"),
+        (late, "not reached in time"),
+    ]
+    .into_iter()
+    .filter(|(hosts, _)| !hosts.is_empty());
     let names = |hosts: Vec<&MemberHead<'_>>| {
         listed(&hosts.iter().map(|host| Text::from(host.name)).collect::<Vec<_>>())
     };

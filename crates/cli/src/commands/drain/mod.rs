@@ -284,7 +284,7 @@ fn warn_of_unasked(failed: &[Text], left: &[Text], unsupported: &[Text]) {
     for (members, heading) in [
         (failed, "Warning: not confirmed by failed members"),
         (left, "Note: not confirmed by members that have left"),
-        (unsupported, "Note: not confirmed by members that run Serf or a Villein before 0.3"),
+        (unsupported, "Note: not confirmed by members that run Serf, a Villein before 0.3 or no agent"),
     ] {
         let mut names: Vec<_> = members.iter().map(|name| escape::line(name)).collect();
         names.stable_sort();

@@ -1,5 +1,6 @@
 //! Compatibility with Serf: its agents, its clients and its recorded output.
 
+mod bare_node;
 mod commands;
 mod encryption;
 mod event_replay;
