@@ -9,6 +9,7 @@ mod demo;
 mod deny;
 mod dist;
 mod features;
+mod fuzz;
 mod layers;
 mod links;
 mod order;
@@ -83,7 +84,7 @@ fn main() -> ExitCode {
         ["demo", "--check", binary] => report(demo::check(Path::new(binary))),
         ["dist"] => report(dist::dist()),
         ["dist", "--quick"] => report(dist::quick()),
-        ["fuzz", ..] => cargo::run_package(&["--features=netlink"], "villein-sim", &line),
+        ["fuzz", ref arguments @ ..] => fuzz::run(arguments),
         ["image", ref tags @ ..] => report(dist::image(tags)),
         ["order", binary] => report(order::record(Path::new(binary))),
         ["portability"] => report(portability::run(None)),
@@ -106,10 +107,11 @@ fn main() -> ExitCode {
 }
 
 fn simulate(arguments: &[&str]) -> bool {
-    eprintln!(
-        "Building the simulator. The first build takes several minutes, most of them for villein-agent."
-    );
-    cargo::run_tool("sim", &[cargo::OPTIMISED], arguments)
+    eprintln!("Building the simulator. The first build takes several minutes.");
+    // Only whole agents run that crate's code, and optimising it takes nearly half of the build.
+    let runs_agents = arguments.iter().any(|word| ["agents", "fleet"].contains(word));
+    let plain_agent = (!runs_agents).then_some("--config=profile.dev.package.villein-agent.opt-level=0");
+    cargo::run_tool("sim", &[cargo::OPTIMISED].into_iter().chain(plain_agent).collect::<Vec<_>>(), arguments)
 }
 
 /// Prints the error, if any, and returns whether the task succeeded.

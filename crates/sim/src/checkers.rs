@@ -53,11 +53,14 @@ use crate::past::Past;
 use crate::world::{Sight, Watcher, World};
 use std::fmt;
 use std::net::SocketAddr;
+use villein_core::Node;
 use villein_core::crypto::Keyring;
+use villein_core::internal::standings_version;
 use villein_core::member::{Absence, Standing, State};
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_sorted::internal::SortedMap;
 
 /// Creates a checker for each rule.
 pub fn all() -> Vec<Box<dyn Checker>> {
@@ -161,11 +164,8 @@ impl Scene<'_> {
 
     /// Whether the process of a host has run for so long, and without any fault, that all other nodes must know it.
     fn is_settled(&self, host: HostId) -> bool {
-        let (host, time) = (self.world.host(host), self.past.bounds().agreement());
-        host.is_well()
-            && !host.is_leaving()
-            && host.since() + time <= self.world.now()
-            && self.past.is_calm_for(time, self.world.now())
+        let host = self.world.host(host);
+        host.is_well() && !host.is_leaving() && self.past.has_recovered(host.since(), self.world.now())
     }
 
     /// All hosts whose process runs.
@@ -203,6 +203,9 @@ pub trait Checker {
     fn see(&mut self, _scene: &Scene<'_>, _sight: &Sight<'_>) -> Verdict {
         Ok(())
     }
+
+    /// Takes note that all running nodes have come to know each other at once, without any event.
+    fn on_acquainted(&mut self, _scene: &Scene<'_>) {}
 
     /// Checks a changed belief. The call comes after the [`Sight::Action`]s of the same input and before its
     /// [`Sight::Handled`].
@@ -262,6 +265,8 @@ pub struct Court {
     past: Past,
     /// Views of each node, in the node's order.
     views: PerHost<Vec<View>>,
+    /// In a large world, views are compared only when the node's own counters say that they differ.
+    versions: Option<PerHost<[u64; 3]>>,
     violation: Option<Violation>,
 }
 
@@ -286,6 +291,37 @@ impl Court {
         self.ask(world, |checker, scene| checker.conclude(scene));
     }
 
+    /// Asks the same rules before they have to hold. If they do, the cluster counts as recovered.
+    pub(crate) fn conclude_early(&mut self, world: &World) -> bool {
+        let scene = Scene { world, past: &self.past };
+        let holds = self.checkers.iter_mut().all(|checker| checker.conclude(&scene).is_ok());
+        if holds {
+            self.past.agreed = Some(world.now());
+        }
+        holds
+    }
+
+    /// Follows [`World::acquaint`], with which a large world begins.
+    pub(crate) fn on_acquainted(&mut self, world: &World) {
+        // The views share their names, because there are millions of them.
+        let names: SortedMap<&[u8], &Text> =
+            world.hosts().map(|(_, host)| (host.name().as_bytes(), host.name())).collect();
+        for (id, host) in world.hosts() {
+            let view = |standing: Standing<'_>| View {
+                about: names[standing.name].clone(),
+                opinion: Opinion::from(&standing),
+                since: world.now(),
+            };
+            *self.views.of(id) =
+                host.node().into_iter().flat_map(|node| node.standings().map(view)).collect();
+        }
+        self.versions = Some(PerHost::default());
+        self.ask(world, |checker, scene| {
+            checker.on_acquainted(scene);
+            Ok(())
+        });
+    }
+
     fn ask(&mut self, world: &World, mut question: impl FnMut(&mut dyn Checker, &Scene<'_>) -> Verdict) {
         let scene = Scene { world, past: &self.past };
         for checker in &mut self.checkers {
@@ -298,34 +334,18 @@ impl Court {
     /// Finds the members about which the node of a host has changed its belief.
     fn compare(&mut self, world: &World, host: HostId) {
         let Some(node) = world.node(host) else { return };
-        let is_same = |(view, standing): (&View, Standing<'_>)| view.opinion == Opinion::from(&standing);
-        // This runs after each input, and nearly always nothing has changed. Names need no comparison: members change
-        // places, but never together with all beliefs about them.
-        let known = self.views.of(host);
-        if known.len() == node.standings().len() && known.iter().zip(node.standings()).all(is_same) {
+        if let Some(versions) = &mut self.versions
+            && std::mem::replace(versions.of(host), standings_version(node)) == standings_version(node)
+        {
             return;
         }
+
         let keep =
             self.past.config(host).map_or(Duration::MAX, |config| config.profile.gossip_to_the_dead_time);
-        let mut before = std::mem::take(known);
-        let mut after = Vec::with_capacity(node.standings().len());
-        let mut changes = Vec::new();
-        for (place, standing) in node.standings().enumerate() {
-            let opinion = Opinion::from(&standing);
-            // Most members keep their places.
-            let is_it = |view: &View| view.about.as_bytes() == standing.name;
-            let place = if before.get(place).is_some_and(is_it) {
-                Some(place)
-            } else {
-                before.iter().position(is_it)
-            };
-            let earlier = place.map(|place| std::mem::replace(&mut before[place], View::placeholder()));
-            let view = follow(earlier, (standing.name, opinion), (world.now(), keep), &mut changes);
-            after.push(view);
+        let (known, mut changes) = (self.views.of(host), Vec::new());
+        if !update_in_place(known, node, (world.now(), keep), &mut changes) {
+            *known = rearrange(std::mem::take(known), node, (world.now(), keep), &mut changes);
         }
-        let forgotten = before.into_iter().filter(|view| !view.about.is_empty());
-        changes.extend(forgotten.map(|view| (view.about, Some(view.opinion), None)));
-        *self.views.of(host) = after;
         for (about, before, after) in &changes {
             let change = Change { of: host, about, before: *before, after: *after };
             self.ask(world, |checker, scene| checker.weigh(scene, &change));
@@ -333,16 +353,68 @@ impl Court {
     }
 }
 
-impl View {
-    /// Placeholder where a view has been taken out. No member has an empty name.
-    fn placeholder() -> View {
-        let opinion = Opinion { state: State::Left, incarnation: 0 };
-        View { about: Text::default(), opinion, since: Instant::ORIGIN }
-    }
-}
-
 /// Name of a member, and the belief before and after.
 type Turn = (Text, Option<Opinion>, Option<Opinion>);
+
+/// Updates the views if all members with a new belief have kept their places. Returns whether they have.
+fn update_in_place(
+    views: &mut [View],
+    node: &Node,
+    times: (Instant, Duration),
+    changes: &mut Vec<Turn>,
+) -> bool {
+    if views.len() != node.standings().len() {
+        return false;
+    }
+
+    // Nearly always nothing has changed. Equal beliefs need no comparison of their names: members change places, but never
+    // together with all beliefs about them.
+    let places = views.iter().zip(node.standings()).enumerate();
+    let differing: Vec<_> = places
+        .filter(|(_, (view, standing))| view.opinion != Opinion::from(standing))
+        .map(|(place, (_, standing))| (place, standing))
+        .collect();
+    if differing.iter().any(|(place, standing)| views[*place].about.as_bytes() != standing.name) {
+        return false;
+    }
+
+    for (place, standing) in differing {
+        views[place] =
+            follow(Some(views[place].clone()), (standing.name, Opinion::from(&standing)), times, changes);
+    }
+    true
+}
+
+/// The views in the node's present order.
+fn rearrange(
+    before: Vec<View>,
+    node: &Node,
+    times: (Instant, Duration),
+    changes: &mut Vec<Turn>,
+) -> Vec<View> {
+    // Most members keep their places, and only the others need an index.
+    let (mut kept, mut moved) = (Vec::with_capacity(before.len()), SortedMap::new());
+    let mut standings = node.standings();
+    for (place, view) in before.into_iter().enumerate() {
+        if standings.next().is_some_and(|standing| view.about.as_bytes() == standing.name) {
+            kept.push(Some(view));
+        } else {
+            kept.push(None);
+            moved.insert(view.about.clone(), (place, view));
+        }
+    }
+
+    let mut kept = kept.into_iter();
+    let after = node.standings().map(|standing| {
+        let earlier = kept.next().flatten().or_else(|| Some(moved.remove(standing.name)?.1));
+        follow(earlier, (standing.name, Opinion::from(&standing)), times, changes)
+    });
+    let after = after.collect();
+
+    let forgotten: SortedMap<usize, View> = moved.into_values().collect();
+    changes.extend(forgotten.into_values().map(|view| (view.about, Some(view.opinion), None)));
+    after
+}
 
 /// Updates a view. If a member was gone for longer than the node has to `keep` it, the node may have forgotten it and
 /// learned of it again in one input: then that counts as two changes.
@@ -377,7 +449,12 @@ impl Watcher for Court {
         self.past.see(world, sight);
         match sight {
             Sight::Handled(host) => self.compare(world, *host),
-            Sight::Started(host) => self.views.of(*host).clear(),
+            Sight::Started(host) => {
+                self.views.of(*host).clear();
+                if let Some(versions) = &mut self.versions {
+                    *versions.of(*host) = [0; 3];
+                }
+            }
             _ => {}
         }
         self.ask(world, |checker, scene| checker.see(scene, sight));

@@ -25,19 +25,20 @@ pub mod agents {
 }
 
 #[cfg(feature = "tools")]
-pub mod fuzz {
-    pub use crate::fuzz::corpus::Corpus;
-}
-
-#[cfg(feature = "tools")]
 pub mod fleet {
     pub use crate::agents::fleet::{ABOUT, Options, run};
 }
 
 #[cfg(feature = "tools")]
 pub mod leases {
+    pub use crate::leases::faults::Fault;
     pub use crate::leases::planted::PlantedBug;
     pub use crate::leases::world::violation_with;
+}
+
+#[cfg(feature = "tools")]
+pub mod settings {
+    pub use crate::scenarios::settings::{Zones, run_in_zones};
 }
 
 /// Random worlds of managed voters.

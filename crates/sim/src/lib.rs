@@ -29,6 +29,8 @@ mod alarms;
 #[doc(hidden)]
 pub mod bounds;
 #[cfg(feature = "tools")]
+mod campaign;
+#[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod checkers;
 #[cfg(feature = "tools")]

@@ -228,6 +228,8 @@ pub struct Network {
     /// Latency from each zone to each zone, row by row.
     latencies: Vec<Latency>,
     zones: usize,
+    /// Loss between two zones, in addition to that of the weather.
+    zone_loss: Chance,
     ports: Vec<Port>,
     weather: Weather,
     parts: u32,
@@ -253,6 +255,7 @@ impl Network {
             details: seed.rng("network faults"),
             latencies: latencies.concat(),
             zones,
+            zone_loss: Chance::NEVER,
             ports: Vec::new(),
             weather: Weather::CALM,
             parts: 0,
@@ -324,9 +327,15 @@ impl Network {
         self.last_fault = self.last_fault.max(until);
     }
 
+    /// Has the links between zones lose this share of their packets from now on.
+    #[cfg(feature = "tools")]
+    pub(crate) fn set_zone_loss(&mut self, loss: Chance) {
+        self.zone_loss = loss;
+    }
+
     /// Whether no fault is at work.
     pub fn is_calm(&self, now: Instant) -> bool {
-        now >= self.last_fault && self.weather == Weather::CALM
+        now >= self.last_fault && self.weather == Weather::CALM && self.zone_loss == Chance::NEVER
     }
 
     /// Decides when a datagram of `length` bytes arrives.
@@ -436,12 +445,14 @@ impl Network {
         self.latencies.iter().map(longest).max().unwrap_or_default()
     }
 
-    /// Whether one of the two hosts loses the packet, given 32 uniform bits.
+    /// Whether one of the two hosts, or the link between their zones, loses the packet, given 32 uniform bits.
     #[inline]
     fn is_lost_at_an_end(&self, now: Instant, (from, to): (HostId, HostId), bits: u64) -> bool {
-        now < self.last_fault
-            && (self.ports[from.index()].loss(now).outgoing.happens(bits as u16)
-                || self.ports[to.index()].loss(now).incoming.happens((bits >> 16) as u16))
+        let crosses_zones = || self.ports[from.index()].zone != self.ports[to.index()].zone;
+        self.zone_loss.happens(bits as u16) && crosses_zones()
+            || now < self.last_fault
+                && (self.ports[from.index()].loss(now).outgoing.happens(bits as u16)
+                    || self.ports[to.index()].loss(now).incoming.happens((bits >> 16) as u16))
     }
 
     /// Time at which a packet that is sent now departs: later than now if a fault holds it back.

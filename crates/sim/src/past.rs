@@ -17,6 +17,8 @@ use villein_core::time::{Duration, Instant};
 pub struct Past {
     /// Last time at which a fault was at work.
     troubled: Instant,
+    /// Last time at which all rules about the final state held, if that was asked before they had to.
+    pub(crate) agreed: Option<Instant>,
     paused: BTreeSet<HostId>,
     /// Hosts that have ever run a node of this name.
     claimants: BTreeMap<Text, BTreeSet<HostId>>,
@@ -34,6 +36,12 @@ impl Past {
     /// Whether no fault has been at work for the last `duration`.
     pub fn is_calm_for(&self, duration: Duration, now: Instant) -> bool {
         self.troubled + duration <= now
+    }
+
+    /// Whether the cluster has recovered from all that happened until `since`, and from the last fault.
+    pub(crate) fn has_recovered(&self, since: Instant, now: Instant) -> bool {
+        let since = since.max(self.troubled);
+        self.agreed.is_some_and(|agreed| since < agreed) || since + self.bounds.agreement() <= now
     }
 
     /// Limits for the duration of each step of the protocol in this world.

@@ -14,7 +14,7 @@ mod lifeguard;
 mod rapid;
 mod restart;
 mod services;
-mod settings;
+pub(crate) mod settings;
 mod split;
 mod starvation;
 
@@ -68,7 +68,7 @@ macro_rules! scenarios {
 }
 
 scenarios! {
-    "settings" => settings::run, "predict how your cluster would perform (see the cluster options)";
+    "settings" => settings::run, "predict how your cluster would perform";
     "convergence" => convergence::run, "event propagation time, with and without packet loss";
     "detection" => detection::run, "failure detection time, and the cost of probing";
     "lifeguard" => lifeguard::run, "false positives caused by slow members";

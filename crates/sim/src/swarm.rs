@@ -12,31 +12,29 @@ mod trial;
 
 pub use faults::Fault;
 
+use crate::campaign::{self, Verdict};
 use crate::report::numbers::{count, seconds};
+use crate::say;
 use crate::seed::Seed;
-use crate::{progress, say};
 use coverage::Coverage;
-use indicatif::ProgressBar;
+use options::Options;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 use trace::Trace;
 use trial::Outcome;
 use villein_sorted::internal::SortedSet;
 
 /// Purpose, in one line.
-pub const ABOUT: &str = "check the protocol's rules in many small clusters with injected faults";
+pub const ABOUT: &str = "check the protocol's rules in clusters with injected faults";
 
 /// Number of worlds from which on a campaign fails if a fault, a note or a rule never came up.
 const WHOLE: u64 = 200;
 
 /// Options.
 #[derive(Clone, Debug, clap::Args)]
-#[command(next_help_heading = "Options for `swarm`")]
 pub struct Campaign {
     /// Number of random worlds to run
-    #[arg(long, value_name = "N", default_value_t = 20)]
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
     pub seeds: u64,
     /// Comma-separated kinds of faults to disable; the rest of the run is unchanged
     #[arg(long, value_name = "FAULTS", value_delimiter = ',', value_enum)]
@@ -49,17 +47,15 @@ pub struct Campaign {
 /// Results of all worlds so far.
 #[derive(Default)]
 struct Tally {
-    worlds: u64,
+    verdict: Verdict,
     coverage: Coverage,
     virtual_time: f64,
     inputs: u64,
-    failures: u64,
 }
 
 impl Tally {
     /// Adds the result of a world, and returns the description of its failure, if it failed.
-    fn add(&mut self, outcome: Result<Outcome, String>) -> Option<String> {
-        self.worlds += 1;
+    fn add(&mut self, nodes: usize, outcome: Result<Outcome, String>) -> Option<String> {
         let failure = match outcome {
             Ok(outcome) => {
                 self.coverage.merge(&outcome.coverage);
@@ -69,41 +65,32 @@ impl Tally {
             }
             Err(panic) => Some(format!("panicked: {panic}")),
         };
-        self.failures += u64::from(failure.is_some());
+        self.verdict.add(nodes, failure.is_some());
         failure
     }
 }
 
 /// Runs a campaign, and returns whether every rule held in every world.
 pub fn run(seed: &Seed, arguments: &Campaign) -> Result<bool, String> {
+    Ok(run_with_size(seed, arguments, None))
+}
+
+/// The same, with this number of nodes in each world instead of a random one.
+#[doc(hidden)]
+pub fn run_with_size(seed: &Seed, arguments: &Campaign, nodes: Option<usize>) -> bool {
     let without: SortedSet<Fault> = arguments.without.iter().copied().collect();
-    let next = AtomicU64::new(0);
-    let result = Mutex::new(Tally::default());
-    let bar = if arguments.trace { ProgressBar::hidden() } else { progress::bar("worlds", arguments.seeds) };
-    let live = || {
-        loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            if number >= arguments.seeds {
-                return;
-            }
-            // A single world uses the seed itself, so that the printed command reproduces it.
-            let name = if arguments.seeds == 1 { seed.to_string() } else { format!("{seed}/{number}") };
-            let outcome = live_safely(&Seed::new(&name), &without, arguments.trace);
-            let mut tally = result.lock().expect("nobody panics while holding it");
-            if let Some(failure) = tally.add(outcome) {
-                bar.suspend(|| say::line(format_args!("{failure}\n    {}", again(&name, arguments))));
-            }
-            bar.set_position(tally.worlds);
-            bar.set_message(format!("{} of {}", count(tally.worlds), count(arguments.seeds)));
-        }
-    };
-    let threads = thread::available_parallelism().map_or(1, usize::from).min(arguments.seeds as usize);
-    thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(live))));
-    bar.finish_and_clear();
-    let tally = result.into_inner().expect("nobody panicked while holding it");
+    let tally = Mutex::new(Tally::default());
+    campaign::run(seed, arguments.seeds, arguments.trace, |seed| {
+        let options = Options::draw(&seed, nodes);
+        let (size, outcome) = (options.size(), live_safely(&seed, options, &without, arguments.trace));
+        let failure = tally.lock().expect("nobody panics while holding it").add(size, outcome)?;
+        Some(format!("{failure}\n    {}", again(&seed, arguments, nodes)))
+    });
+
+    let tally = tally.into_inner().expect("nobody panicked while holding it");
     let gaps = if arguments.seeds >= WHOLE { tally.coverage.gaps(&without) } else { Vec::new() };
     say::line(summary(&tally, &gaps));
-    Ok(tally.failures == 0 && gaps.is_empty())
+    tally.verdict.failures == 0 && gaps.is_empty()
 }
 
 fn summary(tally: &Tally, gaps: &[String]) -> String {
@@ -111,14 +98,10 @@ fn summary(tally: &Tally, gaps: &[String]) -> String {
         [] => String::new(),
         gaps => format!("not covered by these worlds: {}\n", gaps.join(", ")),
     };
-    let verdict = match tally.failures {
-        0 => "every rule held".to_owned(),
-        failures => format!("{failures} worlds broke a rule"),
-    };
+    let verdict = tally.verdict.text("nodes");
     format!(
-        "{}{} worlds, {} of virtual time, {} inputs\n{unseen}{verdict}",
+        "{}{} of virtual time, {} inputs\n{unseen}{verdict}",
         tally.coverage.table(),
-        count(tally.worlds),
         seconds(tally.virtual_time),
         count(tally.inputs)
     )
@@ -132,15 +115,25 @@ pub fn digests() -> String {
 }
 
 /// Command that reproduces a world.
-fn again(name: &str, arguments: &Campaign) -> String {
+fn again(seed: &Seed, arguments: &Campaign, nodes: Option<usize>) -> String {
     let faults: Vec<String> = arguments.without.iter().copied().map(Fault::name).collect();
     let without = if faults.is_empty() { String::new() } else { format!(" --without {}", faults.join(",")) };
-    format!("cargo xtask sim swarm --seeds 1 --seed '{name}'{without} --trace")
+    let nodes = nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
+    format!("cargo xtask sim swarm --seeds 1 --seed '{seed}'{nodes}{without} --trace")
 }
 
-fn live_safely(seed: &Seed, without: &SortedSet<Fault>, is_traced: bool) -> Result<Outcome, String> {
+fn live_safely(
+    seed: &Seed,
+    options: Options,
+    without: &SortedSet<Fault>,
+    is_traced: bool,
+) -> Result<Outcome, String> {
     let live = || {
-        if is_traced { trial::live(seed, without, &mut Trace) } else { trial::live(seed, without, &mut ()) }
+        if is_traced {
+            trial::live(seed, options, without, &mut Trace)
+        } else {
+            trial::live(seed, options, without, &mut ())
+        }
     };
     catch_unwind(AssertUnwindSafe(live)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);

@@ -1,6 +1,9 @@
 //! The simulations of CI. Every run has each kind of world; `--full` has four times as many, and a larger fleet.
+//!
+//! The default run has a fixed seed, so that it fails only for a change. `--full` has new worlds for each commit.
 
 use crate::cargo;
+use std::env;
 use std::process::Command;
 use std::time::Instant;
 
@@ -17,18 +20,22 @@ const RANDOM_WORLDS: [(&str, u32); 9] = [
     ("agents --bootstrap", 100),
 ];
 
-/// Ten seeds whose runs must not have changed, the planted bugs, the saved plans, a rolling deployment, a fleet, and a
-/// thousand nodes that join at once.
-const FIXED: [&str; 6] = [
+/// Ten seeds whose runs must not have changed, the planted bugs, the saved plans, a rolling deployment, a fleet, a
+/// thousand nodes that join at once, and a large world with faults.
+const FIXED: [&str; 7] = [
     "digests",
     "agents --planted",
     "agents --plan=crates/sim/tests/plans",
     "agents --rollout=200 --servers=20",
     "fleet --hosts=30,100",
     "bootstrap",
+    "swarm --nodes=300 --seeds=1",
 ];
 
 const LARGE_FLEET: &str = "fleet --hosts=30,300";
+const LARGE_SWARM: &str = "swarm --nodes=2000 --seeds=1";
+
+const SEED_VARIABLE: &str = "VILLEIN_SEED";
 
 /// Runs the lane `sim`.
 pub(super) fn run_default() -> bool {
@@ -38,8 +45,22 @@ pub(super) fn run_default() -> bool {
 
 /// Runs the lane `worlds`.
 pub(super) fn run_full() -> bool {
-    RANDOM_WORLDS.iter().all(|(kind, count)| simulate(&format!("{kind} --seeds={count}")))
+    let seed = new_seed();
+    println!("ci: the random worlds have the seed {seed}; set {SEED_VARIABLE} to choose it");
+    RANDOM_WORLDS.iter().all(|(kind, count)| simulate(&format!("{kind} --seeds={count} --seed={seed}")))
+        && simulate(&format!("{LARGE_SWARM} --seed={seed}"))
         && simulate(LARGE_FLEET)
+}
+
+/// The seed of the caller, or else the commit. Sources without their history have the default seed.
+fn new_seed() -> String {
+    let commit = || {
+        let output =
+            Command::new("git").args(["rev-parse", "HEAD"]).current_dir(crate::root()).output().ok()?;
+        String::from_utf8(output.stdout).ok()
+    };
+    let word = |text: String| Some(text.split_whitespace().next()?.to_owned());
+    env::var(SEED_VARIABLE).ok().and_then(word).or_else(|| word(commit()?)).unwrap_or_else(|| "1".to_owned())
 }
 
 /// The simulator has been built with the tests. Asking cargo for it would wait for the lanes that run meanwhile.

@@ -42,6 +42,7 @@ pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
         let mut trial = Trial::new(&plan, is_traced);
         let verdict = trial.run();
         tally.lock().expect("no worker panics").add(
+            plan.roles.len(),
             verdict.is_err(),
             &trial.world.env.coverage,
             trial.world.inputs,

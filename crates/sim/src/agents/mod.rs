@@ -27,14 +27,13 @@ use self::plan::{Kind, Plan, Store};
 use self::planted::Fault;
 use self::rules::Rule;
 use self::run::{Coverage, Outcome};
+use crate::campaign::{self, Verdict};
 use crate::report::numbers::count;
+use crate::say;
 use crate::seed::Seed;
-use crate::{progress, say};
 use clap::ValueEnum;
 use std::path::PathBuf;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 
 /// Purpose, in one line.
 pub const ABOUT: &str = "check whole agents under overlapping drains, restarts, reloads and disk failures";
@@ -50,7 +49,6 @@ const SEARCH: u64 = 5000;
 
 /// Options.
 #[derive(Clone, Debug, clap::Args)]
-#[command(next_help_heading = "Options for `agents`")]
 pub struct Options {
     /// Comma-separated kinds of operations to omit
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_enum)]
@@ -97,6 +95,27 @@ pub struct Options {
 }
 
 impl Options {
+    /// The flag that decides what [`run`] does, and the further options that it uses then.
+    pub fn mode(&self) -> (&'static str, &'static [&'static str]) {
+        if self.rollout.is_some() {
+            ("rollout", &["seed", "servers", "trace"])
+        } else if self.elections {
+            ("elections", &["seed", "seeds", "trace"])
+        } else if self.bootstrap {
+            ("bootstrap", &["seed", "seeds", "trace"])
+        } else if self.operator {
+            ("operator", &["seed", "seeds", "procedure", "trace"])
+        } else if self.plan.is_some() {
+            ("plan", &["omit", "only", "store", "rule", "trace"])
+        } else if self.print_plan {
+            ("print-plan", &["seed", "seeds", "omit", "only", "store", "rule"])
+        } else if self.planted {
+            ("planted", &["seed"])
+        } else {
+            ("", &["seed", "seeds", "omit", "only", "store", "rule", "no-shrink", "trace"])
+        }
+    }
+
     /// The plan without the operations and rules that are not wanted.
     fn narrow(&self, mut plan: Plan) -> Plan {
         if let Some(store) = self.store {
@@ -113,8 +132,7 @@ impl Options {
 
 #[derive(Default)]
 struct Tally {
-    worlds: u64,
-    failures: u64,
+    verdict: Verdict,
     inputs: u64,
     coverage: Coverage,
 }
@@ -164,7 +182,12 @@ fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> boo
     let tally = run_worlds(seed, worlds, |seed, tally| {
         let plan = options.narrow(Plan::draw(seed));
         let Outcome { violation, coverage, inputs } = run::run(&plan, is_traced);
-        let failures = tally.lock().expect("no worker panics").add(violation.is_some(), &coverage, inputs);
+        let failures = tally.lock().expect("no worker panics").add(
+            plan.roles.len(),
+            violation.is_some(),
+            &coverage,
+            inputs,
+        );
         let violation = violation.filter(|_| options.no_shrink || failures <= FAILURES_SHOWN)?;
         Some(if options.no_shrink {
             format!("{}: {violation}", plan.seed)
@@ -184,38 +207,20 @@ fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> boo
 
 /// Runs a world for each of so many seeds, on all cores, and prints what each returns.
 fn run_worlds(seed: &Seed, worlds: u64, run: impl Fn(Seed, &Mutex<Tally>) -> Option<String> + Sync) -> Tally {
-    let (next, tally) = (AtomicU64::new(0), Mutex::new(Tally::default()));
-    let bar = progress::bar("worlds", worlds);
-    let work = || {
-        loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            if number >= worlds {
-                return;
-            }
-            // A single world uses the seed itself, so that the printed command reproduces it.
-            let seed = if worlds == 1 { seed.clone() } else { Seed::new(format!("{seed}/{number}")) };
-            if let Some(text) = run(seed, &tally) {
-                bar.suspend(|| say::line(text));
-            }
-            bar.inc(1);
-        }
-    };
-    let threads = thread::available_parallelism().map_or(1, usize::from).min(worlds as usize);
-    thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
-    bar.finish_and_clear();
+    let tally = Mutex::new(Tally::default());
+    campaign::run(seed, worlds, false, |seed| run(seed, &tally));
     tally.into_inner().expect("no worker panics")
 }
 
 impl Tally {
     /// Adds a world, and returns the number of failures so far.
-    fn add(&mut self, has_failed: bool, coverage: &Coverage, inputs: u64) -> u64 {
-        self.worlds += 1;
+    fn add(&mut self, hosts: usize, has_failed: bool, coverage: &Coverage, inputs: u64) -> u64 {
+        self.verdict.add(hosts, has_failed);
         self.inputs += inputs;
-        self.failures += u64::from(has_failed);
         for (name, times) in coverage {
             *self.coverage.entry(name.clone()).or_default() += times;
         }
-        self.failures
+        self.verdict.failures
     }
 
     /// Prints the summary, and returns whether every rule has held and all that is `expected` has come up.
@@ -225,15 +230,12 @@ impl Tally {
         }
 
         let gaps: Vec<String> = expected.filter(|name| !self.coverage.contains_key(name)).collect();
-        say::line(format_args!("{} worlds, {} inputs", count(self.worlds), count(self.inputs)));
+        say::line(format_args!("{} inputs", count(self.inputs)));
         if !gaps.is_empty() {
             say::line(format_args!("not covered: {}", gaps.join(", ")));
         }
-        match self.failures {
-            0 => say::line("every rule held"),
-            failures => say::line(format_args!("{failures} worlds broke a rule")),
-        }
-        self.failures == 0 && gaps.is_empty()
+        say::line(self.verdict.text("hosts"));
+        self.verdict.failures == 0 && gaps.is_empty()
     }
 }
 

@@ -4,6 +4,7 @@
 
 use super::plan::Plan;
 use super::{Options, run};
+use crate::campaign::Verdict;
 use crate::say;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -12,10 +13,13 @@ use villein_sorted::internal::StableSort;
 /// Runs the plan in a file, or all plans in a directory, and returns whether every rule held.
 pub(super) fn check(path: &Path, options: &Options, is_traced: bool) -> bool {
     let unreadable = |path: &Path, error: io::Error| format!("cannot read {}: {error}", path.display());
+    let mut verdict = Verdict::default();
     let failure = |file: &PathBuf| match read(file) {
         Ok(plan) => {
-            let violation = run::run(&options.narrow(plan), is_traced).violation?;
-            Some(format!("{}: {violation}", file.display()))
+            let plan = options.narrow(plan);
+            let violation = run::run(&plan, is_traced).violation;
+            verdict.add(plan.roles.len(), violation.is_some());
+            Some(format!("{}: {}", file.display(), violation?))
         }
         Err(error) => Some(unreadable(file, error)),
     };
@@ -23,7 +27,7 @@ pub(super) fn check(path: &Path, options: &Options, is_traced: bool) -> bool {
         Ok(files) => files.iter().filter_map(failure).collect(),
         Err(error) => vec![unreadable(path, error)],
     };
-    say::line(if failures.is_empty() { "every rule held".to_owned() } else { failures.join("\n") });
+    say::line(if failures.is_empty() { verdict.text("hosts") } else { failures.join("\n") });
     failures.is_empty()
 }
 

@@ -1,9 +1,10 @@
 //! In the end all nodes agree. Every running node is alive to all others, with the tags and the incarnation that it
 //! gives itself, and no other member is alive.
 
-use super::{Checker, Scene, Verdict};
+use super::{Checker, Opinion, Scene, Verdict};
 use crate::network::HostId;
-use villein_core::member::{Member, Status};
+use std::collections::HashMap;
+use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_sorted::internal::SortedMap;
 
@@ -16,46 +17,51 @@ impl Checker for Agreement {
     rule!("all nodes agree in the end");
 
     fn conclude(&mut self, scene: &Scene<'_>) -> Verdict {
-        let running: SortedMap<Text, (HostId, Member)> = scene
-            .running()
-            .filter_map(|host| Some((host, scene.world.node(host)?.local_member())))
-            .map(|(host, member)| (member.name.clone(), (host, member)))
-            .collect();
-        for (host, _) in running.values() {
-            self.compare(scene, *host, &running)?;
-        }
-        Ok(())
+        let own = |host| {
+            let member = scene.world.node(host)?.local_member();
+            Some((member.name.clone(), Running { host, opinion: scene.opinion(host, &member.name), member }))
+        };
+        let running: SortedMap<Text, Running> = scene.running().filter_map(own).collect();
+        running.values().try_for_each(|viewer| self.compare(scene, viewer.host, &running))
     }
+}
+
+/// A node as it sees itself.
+struct Running {
+    host: HostId,
+    member: Member,
+    opinion: Option<Opinion>,
 }
 
 impl Agreement {
     /// Compares the members that one node sees with the nodes that run.
-    fn compare(
-        &mut self,
-        scene: &Scene<'_>,
-        viewer: HostId,
-        running: &SortedMap<Text, (HostId, Member)>,
-    ) -> Verdict {
+    fn compare(&mut self, scene: &Scene<'_>, viewer: HostId, running: &SortedMap<Text, Running>) -> Verdict {
         let Some(node) = scene.world.node(viewer) else { return Ok(()) };
-        let members: SortedMap<Text, Member> =
-            node.members().map(|member| (member.name.clone(), member)).collect();
-        for (name, (host, own)) in running {
-            if !scene.understand_each_other(viewer, *host) {
-                continue;
+        let opinions: HashMap<&[u8], Opinion> =
+            node.standings().map(|one| (one.name, Opinion::from(&one))).collect();
+        let no_ghost = |member: Member| {
+            if member.status.is_here() {
+                Err(format!("{viewer:?} sees {member:?}, which is not running"))
+            } else {
+                Ok(())
             }
-            self.judged += 1;
-            let seen = members.get(name);
-            if seen.is_none_or(|seen| seen != own) {
-                return Err(format!("{viewer:?} sees {seen:?}, but {name} is {own:?}"));
+        };
+
+        // Both are sorted by name.
+        let mut members = node.members().peekable();
+        for (name, Running { host, member: own, opinion }) in running {
+            std::iter::from_fn(|| members.next_if(|member| member.name < *name)).try_for_each(no_ghost)?;
+            let seen = members.next_if(|member| member.name == *name);
+            let seen_opinion = opinions.get(name.as_bytes()).copied();
+            let agrees = seen.as_ref() == Some(own) && seen_opinion == *opinion;
+            if !agrees && scene.understand_each_other(viewer, *host) {
+                return Err(format!(
+                    "{viewer:?} sees {seen:?} with {seen_opinion:?}, but {name} is {own:?} with {opinion:?}"
+                ));
             }
-            let (seen, own) = (scene.opinion(viewer, name), scene.opinion(*host, name));
-            if seen != own {
-                return Err(format!("{viewer:?} has {seen:?} for {name}, whose own state is {own:?}"));
-            }
+            self.judged += u64::from(agrees);
         }
-        let is_here = |member: &&Member| matches!(member.status, Status::Alive | Status::Leaving);
-        let ghost = members.values().filter(is_here).find(|member| !running.contains_key(&member.name));
-        ghost.map_or(Ok(()), |ghost| Err(format!("{viewer:?} sees {ghost:?}, which is not running")))
+        members.try_for_each(no_ghost)
     }
 }
 

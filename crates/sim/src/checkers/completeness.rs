@@ -32,7 +32,7 @@ impl Checker for Completeness {
             }
             Sight::Ended(host) => {
                 let name = scene.world.host(*host).name();
-                let is_calm = scene.past.is_calm_for(scene.past.bounds().agreement(), now);
+                let is_calm = scene.past.has_recovered(Instant::ORIGIN, now);
                 if is_calm && scene.past.only(name).is_some() {
                     self.ended.push(Ended { name: name.clone(), at: now, is_known: false });
                 }

@@ -52,12 +52,21 @@ impl Checker for Dissemination {
                 if let Some(spread) = self.spreading.get_mut(&identity) {
                     spread.missing.remove(host);
                     spread.may_be_merged |= coalesce;
+                    if spread.missing.is_empty() {
+                        self.judged += 1;
+                        self.spreading.remove(&identity);
+                    }
                 }
             }
             Sight::Handled(_) if !self.spreading.is_empty() => return self.look(scene),
             _ => {}
         }
         Ok(())
+    }
+
+    fn conclude(&mut self, scene: &Scene<'_>) -> Verdict {
+        // Events are left only if this comes before their time is over.
+        self.spreading.iter().try_for_each(|(identity, spread)| self.check(scene, identity, spread))
     }
 }
 
@@ -82,22 +91,28 @@ impl Dissemination {
     fn look(&mut self, scene: &Scene<'_>) -> Verdict {
         let (now, time) = (scene.world.now(), scene.past.bounds().event());
         let is_over = |_: &Identity, spread: &mut Spread| spread.began + time <= now;
-        for ((ltime, name, _), spread) in self.spreading.take_if(is_over) {
-            let is_hidden = spread.may_be_merged && self.names[&name] > 1;
-            if is_hidden || scene.past.troubled() >= spread.began {
-                continue;
-            }
-            self.judged += 1;
-            let stayed = |(host, since): &(&HostId, &Instant)| {
-                let host = scene.world.host(**host);
-                host.since() == **since && host.is_well() && !host.is_leaving()
-            };
-            let missing: Vec<&HostId> = spread.missing.iter().filter(stayed).map(|(host, _)| host).collect();
-            if !missing.is_empty() {
-                return Err(format!("'{name}' of time {ltime} has not reached {missing:?}"));
-            }
+        for (identity, spread) in self.spreading.take_if(is_over) {
+            self.judged += u64::from(!self.is_excused(scene, &identity.1, &spread));
+            self.check(scene, &identity, &spread)?;
         }
         Ok(())
+    }
+
+    fn is_excused(&self, scene: &Scene<'_>, name: &Text, spread: &Spread) -> bool {
+        let is_hidden = spread.may_be_merged && self.names[name] > 1;
+        is_hidden || scene.past.troubled() >= spread.began
+    }
+
+    fn check(&self, scene: &Scene<'_>, (ltime, name, _): &Identity, spread: &Spread) -> Verdict {
+        let stayed = |(host, since): &(&HostId, &Instant)| {
+            let host = scene.world.host(**host);
+            host.since() == **since && host.is_well() && !host.is_leaving()
+        };
+        let missing: Vec<&HostId> = spread.missing.iter().filter(stayed).map(|(host, _)| host).collect();
+        if missing.is_empty() || self.is_excused(scene, name, spread) {
+            return Ok(());
+        }
+        Err(format!("'{name}' of time {ltime} has not reached {missing:?}"))
     }
 }
 

@@ -50,6 +50,14 @@ fn hear(list: &mut List, kind: MemberEventKind, member: &Member) -> bool {
 impl Checker for Lists {
     rule!("events make a list of the members");
 
+    fn on_acquainted(&mut self, scene: &Scene<'_>) {
+        let members = scene.running().filter_map(|host| Some(scene.world.node(host)?.local_member()));
+        let all: List = members.map(|member| (member.name.clone(), Some(place(&member)))).collect();
+        for host in scene.running() {
+            self.lists.of(host).clone_from(&all);
+        }
+    }
+
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {
             Sight::Started(host) => {
@@ -77,15 +85,26 @@ impl Checker for Lists {
     fn conclude(&mut self, scene: &Scene<'_>) -> Verdict {
         for host in scene.running() {
             let Some(node) = scene.world.node(host) else { continue };
-            let here = node.members().filter(|member| member.status.is_here());
-            let here: SortedMap<Text, Place> =
-                here.map(|member| (member.name.clone(), place(&member))).collect();
-            let list = self.lists.of(host).iter();
-            let list: SortedMap<Text, Place> =
-                list.filter_map(|(name, place)| Some((name.clone(), place.clone()?))).collect();
+            let here = || node.members().filter(|member| member.status.is_here());
+            let list = self.lists.of(host);
+            let listed = || list.iter().filter_map(|(name, place)| Some((name, place.as_ref()?)));
             self.judged += 1;
-            if list != here {
-                return Err(format!("{host:?} has reported {list:?}, but its members are {here:?}"));
+
+            // Both are sorted by name.
+            let mut rest = listed();
+            let is_next = |member: Member| {
+                rest.next().is_some_and(|(name, (addr, tags))| {
+                    (name, *addr, tags) == (&member.name, member.socket_addr(), &member.tags)
+                })
+            };
+            if !here().all(is_next) || rest.next().is_some() {
+                let reported: Vec<_> = listed().map(|(name, place)| (name.clone(), place.clone())).collect();
+                let members: Vec<_> = here().map(|member| (member.name.clone(), place(&member))).collect();
+                let wrong: Vec<_> = reported.iter().filter(|entry| !members.contains(entry)).collect();
+                let missing: Vec<_> = members.iter().filter(|entry| !reported.contains(entry)).collect();
+                return Err(format!(
+                    "{host:?} has wrongly reported {wrong:?}, and has not reported {missing:?}"
+                ));
             }
         }
         Ok(())

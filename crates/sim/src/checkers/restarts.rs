@@ -53,9 +53,9 @@ fn knows_absences(scene: &Scene<'_>, host: HostId) -> bool {
 
 impl Restarts {
     fn begin(&mut self, scene: &Scene<'_>, host: HostId) {
-        let (now, time) = (scene.world.now(), scene.past.bounds().agreement());
+        let now = scene.world.now();
         if self.restarted.is_empty() {
-            if self.disturbed + time > now || !scene.past.is_calm_for(time, now) {
+            if !scene.past.has_recovered(self.disturbed, now) {
                 self.disturbed = now;
                 return;
             }

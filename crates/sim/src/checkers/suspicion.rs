@@ -90,6 +90,13 @@ impl Checker for Suspicions {
         Ok(())
     }
 
+    fn on_acquainted(&mut self, scene: &Scene<'_>) {
+        let nodes = scene.running().count();
+        for host in scene.running() {
+            *self.watchers.of(host) = Suspecting { nodes, weighed: nodes, ..Suspecting::default() };
+        }
+    }
+
     fn weigh(&mut self, scene: &Scene<'_>, change: &Change<'_>) -> Verdict {
         let watcher = self.watchers.of(change.of);
         watcher.weighed += usize::from(change.before.is_none());

@@ -50,6 +50,14 @@ fn step(note: &Note) -> Option<Step<'_>> {
 impl Checker for Transitions {
     rule!("members come and go in order");
 
+    fn on_acquainted(&mut self, scene: &Scene<'_>) {
+        let all: SortedMap<Text, Stage> =
+            scene.running().map(|host| (scene.world.host(host).name().clone(), Stage::Here)).collect();
+        for host in scene.running() {
+            self.members.of(host).clone_from(&all);
+        }
+    }
+
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {
             Sight::Started(host) => {

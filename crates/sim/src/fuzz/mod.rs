@@ -8,7 +8,6 @@
 mod catalog;
 mod compose;
 mod config;
-pub(crate) mod corpus;
 mod datagrams;
 mod docker;
 mod encrypted_values;
@@ -58,6 +57,7 @@ pub use snapshot::snapshot;
 pub use store::store;
 pub use streams::streams;
 pub use templates::templates;
+pub use villein_core::internal::fuzz::canary;
 #[cfg(feature = "netlink")]
 #[doc(hidden)]
 pub use villein_host::internal::testing::grpc::check as grpc;
@@ -68,21 +68,23 @@ pub use villein_host::internal::testing::mounts::check as mounts;
 #[doc(hidden)]
 pub use villein_host::internal::testing::netlink::check as netlink;
 
+use villein_core::internal::fuzz::{native_decoder, serf_decoder};
 use villein_core::time::Instant;
-use villein_core::wire::serf::{Codec, Parts, Settings};
 
 /// Name of a target, and its function.
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets but the canary.
 pub fn targets() -> impl Iterator<Item = Target> {
-    let added: [Target; 7] = [
+    let added: [Target; 9] = [
         ("catalog", catalog),
         ("compose", compose),
         ("docker", docker),
         ("encrypted_values", encrypted_values),
         ("filters", filters),
         ("hcl", hcl),
+        ("native_decoder", native_decoder),
+        ("serf_decoder", serf_decoder),
         ("signatures", signatures),
     ];
     #[cfg(feature = "netlink")]
@@ -115,20 +117,6 @@ pub const TARGETS: [Target; 15] = [
 /// Separates the pieces of an input. The fuzzer finds a separator by cutting and joining inputs, but it would not find
 /// a valid length field.
 const SEPARATOR: &[u8] = b"<|>";
-
-/// Target with a deliberate fault: it panics on a packet of three messages. A fuzzer that does not find it within
-/// seconds finds nothing.
-pub fn canary(bytes: &[u8]) {
-    let mut parts = Parts::default();
-    if plain_codec().open(bytes, &mut parts).is_ok() {
-        assert_ne!(parts.len(), 3, "the canary sings");
-    }
-}
-
-/// A codec without label and keys.
-fn plain_codec() -> Codec {
-    Codec::new(Settings::default())
-}
 
 /// Pieces of an input, each with the byte that says how it arrives.
 fn pieces(bytes: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
@@ -168,7 +156,7 @@ mod tests {
     use super::*;
     use villein_core::rng::Rng;
     use villein_core::wire::message::{Message, Nack};
-    use villein_core::wire::serf::Batch;
+    use villein_core::wire::serf::{Batch, Codec, Settings};
 
     #[test]
     fn input_splits_at_separators() {
@@ -191,7 +179,7 @@ mod tests {
         let mut batch = Batch::default();
         (0..3).for_each(|seq| batch.push_message(&Message::Nack(Nack { seq })));
         let mut packet = Vec::new();
-        plain_codec().seal(&batch, false, &mut Rng::new([0; 32]), &mut packet);
+        Codec::new(Settings::default()).seal(&batch, false, &mut Rng::new([0; 32]), &mut packet);
         canary(&packet);
     }
 }

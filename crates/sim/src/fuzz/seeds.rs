@@ -51,9 +51,11 @@ pub fn seeds(crates: &Path) -> io::Result<Vec<Seed>> {
                 hello.extend_from_slice(&[b"\x81", &bytes[..], SEPARATOR].concat());
             }
             seeds.extend(of_packet(&name, &bytes));
+            seeds.push(("serf_decoder", bytes));
         }
     }
     seeds.push(("datagrams", hello));
+    seeds.extend(of_native(&fs::read_to_string(crates.join("core/tests/released/native-64.txt"))?));
     seeds.extend(of_captures(&fs::read_to_string(crates.join("rpc/tests/golden/captures.txt"))?));
     seeds.extend(of_comparisons());
     seeds.extend(of_keys());
@@ -104,6 +106,16 @@ pub fn seeds(crates: &Path) -> io::Result<Vec<Seed>> {
     seeds.extend(HANDLERS.map(|line| ("handlers", line.into())));
     seeds.extend((0..16).map(|seed| ("operations", any_bytes(seed))));
     Ok(seeds)
+}
+
+/// The released messages of the native dialect, without their versions and lengths.
+fn of_native(lines: &str) -> Vec<Seed> {
+    let messages = lines.lines().filter_map(|line| line.split_once(' ')).map(|(_, hex)| bytes_of(hex));
+    let body = |message: Vec<u8>| {
+        let is_stream = wire::decode_stream(&message).is_ok();
+        ("native_decoder", message[if is_stream { 5 } else { 1 }..].to_vec())
+    };
+    messages.map(body).collect()
 }
 
 /// Makes inputs of a captured packet: the packet itself, and its content for the target to wrap in the cluster's

@@ -3,22 +3,25 @@
 //! Each kind of fault strikes half of the rough worlds and draws from a random stream of its own.
 
 use crate::seed::Seed;
+use clap::ValueEnum;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::SortedSet;
 
 /// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Fault {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Fault {
     /// Packets are lost.
     Loss,
     /// Packets come once more, up to the end of the trouble later.
+    #[value(name = "duplication", alias = "again")]
     Again,
     /// Packets to some hosts take up to twice the time of a lease.
     Delay,
     /// One host is not heard by some others, which it hears.
     Cut,
     /// The network falls apart.
+    #[value(name = "partition", alias = "part")]
     Part,
     /// Hosts stand still while their clocks go on.
     Pause,
@@ -87,6 +90,11 @@ impl FaultMix {
 }
 
 impl Fault {
+    /// Its name, as `--without` takes it.
+    pub(super) fn name(self) -> String {
+        self.to_possible_value().expect("no fault is hidden").get_name().to_owned()
+    }
+
     pub(super) const ALL: [Fault; 23] = [
         Fault::Loss,
         Fault::Again,
@@ -168,6 +176,13 @@ impl Faults {
             }
         }
         faults
+    }
+
+    /// Leaves these kinds out. All others strike as before.
+    pub(super) fn without(mut self, kinds: &[Fault]) -> Faults {
+        self.struck.retain(|fault| !kinds.contains(fault));
+        self.episodes.retain(|episode| !kinds.contains(&episode.fault));
+        self
     }
 
     fn now(&self, now: Instant) -> impl Iterator<Item = &Episode> {

@@ -3,7 +3,7 @@
 
 mod addresses;
 mod duty;
-mod faults;
+pub(crate) mod faults;
 mod guards;
 mod inject;
 pub(crate) mod kernel;
@@ -12,13 +12,12 @@ mod rules;
 mod scheduled;
 pub(crate) mod world;
 
+use crate::campaign::{self, Verdict};
 use crate::report::numbers::{count, seconds};
+use crate::say;
 use crate::seed::Seed;
-use crate::{progress, say};
 use faults::Fault;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 use villein_sorted::internal::SortedMap;
 
 /// Purpose, in one line.
@@ -29,8 +28,7 @@ const WHOLE: u64 = 200;
 
 #[derive(Default)]
 struct Tally {
-    worlds: u64,
-    failures: u64,
+    verdict: Verdict,
     struck: SortedMap<Fault, u64>,
     checked: SortedMap<&'static str, u64>,
     time: f64,
@@ -39,53 +37,54 @@ struct Tally {
 
 /// Runs a campaign of so many worlds, and returns whether every rule held in every world.
 pub fn run(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
-    let next = AtomicU64::new(0);
-    let tally = Mutex::new(Tally::default());
-    let bar = progress::bar("worlds", worlds);
-    let live = || {
-        loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            if number >= worlds {
-                return;
-            }
-            // A single world uses the seed itself, so that the printed command reproduces it.
-            let name = if worlds == 1 { seed.to_string() } else { format!("{seed}/{number}") };
-            let outcome = world::live(&Seed::new(&name), None, is_traced);
-            let mut tally = tally.lock().expect("nobody panics while holding it");
-            tally.worlds += 1;
-            tally.time += outcome.time.as_secs_f64();
-            tally.inputs += outcome.inputs;
-            outcome.struck.iter().for_each(|fault| *tally.struck.entry(*fault).or_default() += 1);
-            outcome.checked.iter().for_each(|(rule, count)| *tally.checked.entry(rule).or_default() += count);
-            if let Some(broken) = outcome.broken {
-                tally.failures += 1;
-                let again = format!("cargo xtask sim leases --seeds 1 --seed '{name}' --trace");
-                bar.suspend(|| say::line(format_args!("{broken}\n    {again}")));
-            }
-            bar.set_position(tally.worlds);
-        }
-    };
-    let threads = thread::available_parallelism().map_or(1, usize::from).min(worlds as usize);
-    thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(live))));
-    bar.finish_and_clear();
-    let tally = tally.into_inner().expect("nobody panicked while holding it");
-    say::line(summary(&tally));
-    tally.failures == 0 && (worlds < WHOLE || tally.struck.len() == Fault::ALL.len())
+    run_without(seed, worlds, &[], is_traced)
 }
 
-fn summary(tally: &Tally) -> String {
-    let faults = tally.struck.iter().map(|(fault, worlds)| format!("  {:>9} {fault:?}\n", count(*worlds)));
-    let rules = tally.checked.iter().map(|(rule, times)| format!("  {:>9} {rule}\n", count(*times)));
-    let verdict = match tally.failures {
-        0 => "every rule held".to_owned(),
-        failures => format!("{failures} worlds broke a rule"),
-    };
-    format!(
-        "worlds per injected fault:\n{}checks per rule:\n{}{} worlds, {} of virtual time, {} inputs\n{verdict}",
-        faults.collect::<String>(),
-        rules.collect::<String>(),
-        count(tally.worlds),
-        seconds(tally.time),
-        count(tally.inputs)
-    )
+/// The same without these kinds of faults.
+#[doc(hidden)]
+pub fn run_without(seed: &Seed, worlds: u64, without: &[Fault], is_traced: bool) -> bool {
+    let names: Vec<String> = without.iter().copied().map(Fault::name).collect();
+    let flag = if names.is_empty() { String::new() } else { format!(" --without={}", names.join(",")) };
+    let tally = Mutex::new(Tally::default());
+    campaign::run(seed, worlds, is_traced, |seed| {
+        let outcome = world::live(&seed, None, without, is_traced);
+        tally.lock().expect("nobody panics while holding it").add(&outcome);
+        Some(format!(
+            "{}\n    cargo xtask sim leases --seeds 1 --seed '{seed}'{flag} --trace",
+            outcome.broken?
+        ))
+    });
+
+    let tally = tally.into_inner().expect("nobody panicked while holding it");
+    let is_missing =
+        |fault: &Fault| worlds >= WHOLE && !without.contains(fault) && !tally.struck.contains_key(fault);
+    let gaps: Vec<String> = Fault::ALL.into_iter().filter(is_missing).map(Fault::name).collect();
+    say::line(tally.summary(&gaps));
+    tally.verdict.failures == 0 && gaps.is_empty()
+}
+
+impl Tally {
+    fn add(&mut self, outcome: &world::Outcome) {
+        self.verdict.add(outcome.hosts, outcome.broken.is_some());
+        self.time += outcome.time.as_secs_f64();
+        self.inputs += outcome.inputs;
+        outcome.struck.iter().for_each(|fault| *self.struck.entry(*fault).or_default() += 1);
+        outcome.checked.iter().for_each(|(rule, count)| *self.checked.entry(rule).or_default() += count);
+    }
+
+    fn summary(&self, gaps: &[String]) -> String {
+        let faults =
+            self.struck.iter().map(|(fault, worlds)| format!("  {:>9} {}\n", count(*worlds), fault.name()));
+        let rules = self.checked.iter().map(|(rule, times)| format!("  {:>9} {rule}\n", count(*times)));
+        let gaps =
+            if gaps.is_empty() { String::new() } else { format!("never came up: {}\n", gaps.join(", ")) };
+        format!(
+            "worlds per injected fault:\n{}checks per rule:\n{}{} of virtual time, {} inputs\n{gaps}{}",
+            faults.collect::<String>(),
+            rules.collect::<String>(),
+            seconds(self.time),
+            count(self.inputs),
+            self.verdict.text("hosts")
+        )
+    }
 }

@@ -26,6 +26,7 @@ const DRIFT: usize = 100_000;
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub(super) broken: Option<String>,
+    pub(super) hosts: usize,
     pub(super) struck: SortedSet<Fault>,
     pub(super) checked: SortedMap<&'static str, u64>,
     pub(super) time: Duration,
@@ -126,16 +127,17 @@ pub(super) struct World {
 
 /// Runs a world with a planted bug, and describes the first broken rule.
 pub fn violation_with(bug: PlantedBug, seed: &Seed) -> Option<String> {
-    live(seed, Some(bug), false).broken
+    live(seed, Some(bug), &[], false).broken
 }
 
 /// Lets a world live, and returns what has become of it.
-pub(super) fn live(seed: &Seed, bug: Option<PlantedBug>, is_traced: bool) -> Outcome {
-    let mut world = World::new(seed, bug, is_traced);
+pub(super) fn live(seed: &Seed, bug: Option<PlantedBug>, without: &[Fault], is_traced: bool) -> Outcome {
+    let mut world = World::new(seed, bug, without, is_traced);
     let start = world.now;
     let broken = world.live().err();
     Outcome {
         broken: broken.map(|what| format!("after {:.3} s: {what}", world.now.since(start).as_secs_f64())),
+        hosts: world.hosts.len(),
         struck: world.faults.struck,
         checked: world.oracle.checked,
         time: world.now.since(start),
@@ -144,7 +146,7 @@ pub(super) fn live(seed: &Seed, bug: Option<PlantedBug>, is_traced: bool) -> Out
 }
 
 impl World {
-    fn new(seed: &Seed, bug: Option<PlantedBug>, is_traced: bool) -> World {
+    fn new(seed: &Seed, bug: Option<PlantedBug>, without: &[Fault], is_traced: bool) -> World {
         let mut rng = seed.rng("options");
         let voters = [3, 3, 3, 5, 5, 7, 1, 3][rng.below(8)];
         // Grants of an old list matter where the new one shares no voter with it.
@@ -159,7 +161,7 @@ impl World {
         let kinds = bug.map_or((mix, mix.faults()), PlantedBug::faults);
         // A mild world is whole before anything happens to it.
         let begin = if kinds.0 == FaultMix::Rough { now } else { now + time * 4 };
-        let faults = Faults::draw(seed, kinds, count, time, (begin, end));
+        let faults = Faults::draw(seed, kinds, count, time, (begin, end)).without(without);
         // The second list shares some voters with the first one, as it does when one host is replaced.
         let second = names[..count].iter().rev().take(voters).cloned().collect();
         let drift = if bug == Some(PlantedBug::WrongClocks) { 4 * DRIFT } else { DRIFT };

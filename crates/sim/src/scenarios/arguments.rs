@@ -10,10 +10,9 @@ use villein_core::time::Duration;
 
 /// A cluster, as its operator describes it.
 #[derive(Clone, Debug, clap::Args)]
-#[command(next_help_heading = "Cluster options for `settings`")]
 pub struct ClusterArguments {
     /// Number of nodes
-    #[arg(long, value_name = "N", default_value_t = 100)]
+    #[arg(long, alias = "hosts", value_name = "N", default_value_t = 100)]
     pub nodes: usize,
     /// Percentage of nodes that use Serf's dialect
     #[arg(long, value_name = "PERCENT", default_value_t = 0.0)]
@@ -21,7 +20,7 @@ pub struct ClusterArguments {
     /// Packet loss in percent
     #[arg(long, value_name = "PERCENT", default_value_t = 0.0)]
     pub loss: f64,
-    /// One-way latency between nodes in milliseconds
+    /// One-way latency between the nodes of a zone, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 0.2)]
     pub latency: f64,
     /// Timing profile, as in the agent's `-profile`: lan, wan or local
@@ -34,9 +33,9 @@ pub struct ClusterArguments {
 }
 
 /// Milliseconds that a packet may take. Satellites need 300.
-const LATENCIES: RangeInclusive<f64> = 0.0..=1000.0;
+pub(super) const LATENCIES: RangeInclusive<f64> = 0.0..=1000.0;
 
-const PERCENT: RangeInclusive<f64> = 0.0..=100.0;
+pub(super) const PERCENT: RangeInclusive<f64> = 0.0..=100.0;
 
 const NODES: RangeInclusive<usize> = 2..=10_000;
 
@@ -60,7 +59,11 @@ impl ClusterArguments {
 }
 
 /// Refuses values outside the range, and NaN.
-fn within<T: Display + PartialOrd>(flag: &str, value: &T, range: &RangeInclusive<T>) -> Result<(), String> {
+pub(super) fn within<T: Display + PartialOrd>(
+    flag: &str,
+    value: &T,
+    range: &RangeInclusive<T>,
+) -> Result<(), String> {
     let (least, most) = (range.start(), range.end());
     if range.contains(value) {
         Ok(())

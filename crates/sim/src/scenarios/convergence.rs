@@ -169,8 +169,9 @@ fn plot<'a>(
     name: impl Fn(&Measured) -> String,
 ) -> Plot {
     let plot = Plot::new(&format!("Share of nodes that have received an event, {title}"), "seconds", "share");
-    all.fold(plot, |plot, measured| {
-        let times = (0..=100).map(|step| f64::from(step) * 0.05);
+    // Our times and the formula's differ a thousandfold. The points are evenly spaced from 0.1 ms to 5 s.
+    all.fold(plot.log_x(), |plot, measured| {
+        let times = (0..=188).map(|step| 1e-4 * 10_f64.powf(f64::from(step) / 40.0));
         let published = times.clone().map(|time| (time, formula(measured.nodes as f64, measured.loss, time)));
         plot.line(&name(measured), times.map(|time| (time, measured.share(time))))
             .reference(&format!("formula, {}", name(measured)), published)

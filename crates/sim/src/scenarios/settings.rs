@@ -1,9 +1,10 @@
 //! How a cluster that a user runs or plans would behave, compared with the same cluster with the default settings.
 
+use super::arguments::{LATENCIES, PERCENT, within};
 use super::{ClusterArguments, Request, Size};
 use crate::bounds::Bounds;
 use crate::cluster::Cluster;
-use crate::network::{Chance, HostId, Latency, Weather};
+use crate::network::{Chance, HostId, Latency, Network, Weather};
 use crate::progress;
 use crate::report::numbers::{count, number, percent, seconds};
 use crate::report::{Report, Table};
@@ -16,6 +17,47 @@ use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::SortedMap;
+
+/// The zones of a cluster, over which its nodes are spread evenly.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct Zones {
+    /// Number of zones, such as sites or regions
+    #[arg(long = "zones", value_name = "N", default_value_t = Zones::ONE.count)]
+    count: usize,
+    /// One-way latency between two zones, in milliseconds
+    #[arg(long, value_name = "MS", default_value_t = Zones::ONE.zone_latency)]
+    zone_latency: f64,
+    /// Packet loss between two zones in percent, in addition to --loss
+    #[arg(long, value_name = "PERCENT", default_value_t = Zones::ONE.zone_loss)]
+    zone_loss: f64,
+}
+
+impl Zones {
+    const ONE: Zones = Zones { count: 1, zone_latency: 20.0, zone_loss: 0.0 };
+
+    /// The network has a latency for each pair of them.
+    const MOST: usize = 100;
+
+    /// Whether packets cross any link between zones.
+    pub fn are_several(&self) -> bool {
+        self.count > 1
+    }
+
+    /// `Err` says what is wrong with them, for a cluster of so many nodes.
+    pub fn check(&self, nodes: usize) -> Result<(), String> {
+        within("zones", &self.count, &(1..=nodes.min(Zones::MOST)))?;
+        within("zone-latency", &self.zone_latency, &LATENCIES)?;
+        within("zone-loss", &self.zone_loss, &PERCENT)
+    }
+
+    fn describe(&self) -> String {
+        let (latency, loss) = (seconds(self.zone_latency / 1e3), percent(self.zone_loss / 100.0));
+        format!(
+            "The nodes are in {} zones, with {latency} latency and {loss} further loss between them.",
+            self.count
+        )
+    }
+}
 
 /// Number of measurements for each profile.
 struct Plan {
@@ -86,6 +128,11 @@ impl Watcher for FailureReports {
 }
 
 pub(super) fn run(request: &Request) -> Report {
+    run_in_zones(request, &Zones::ONE)
+}
+
+/// Answers the question for a cluster in these zones.
+pub fn run_in_zones(request: &Request, zones: &Zones) -> Report {
     let arguments = &request.cluster;
     let profile = request.profile;
     let mut plan = match request.size {
@@ -95,15 +142,18 @@ pub(super) fn run(request: &Request) -> Report {
     };
     // The first node stays, so that the others can join it again.
     plan.crashes = plan.crashes.min(arguments.nodes - 1);
-    let yours = measure(request, &plan, profile);
+    let yours = measure(request, zones, &plan, profile);
     let others: Vec<(&str, Figures)> =
         [("lan", Profile::LAN), ("wan", Profile::WAN), ("local", Profile::LOCAL)]
             .into_iter()
             .filter(|(_, other)| *other != profile)
-            .map(|(name, other)| (name, measure(request, &plan, other)))
+            .map(|(name, other)| (name, measure(request, zones, &plan, other)))
             .collect();
     let mut report = Report::new("settings", "How would this cluster perform?");
     report.text(describe(arguments));
+    if zones.are_several() {
+        report.text(zones.describe());
+    }
     report.table(table(&yours, &others, &plan));
     report.note(format!(
         "For each timing profile, {} events are sent and the cluster idles for {}. Then {} processes are \
@@ -165,11 +215,12 @@ fn table(yours: &Figures, others: &[(&str, Figures)], plan: &Plan) -> Table {
     table
 }
 
-fn measure(request: &Request, plan: &Plan, profile: Profile) -> Figures {
+fn measure(request: &Request, zones: &Zones, plan: &Plan, profile: Profile) -> Figures {
     let arguments = &request.cluster;
-    let mut cluster = build(&request.seed, arguments, profile);
+    let mut cluster = build(&request.seed, arguments, zones, profile);
     let weather = Weather { loss: Chance::of(arguments.loss / 100.0), ..Weather::CALM };
     cluster.set_weather(weather);
+    cluster.world.network.set_zone_loss(Chance::of(zones.zone_loss / 100.0));
     let (mut traffic, mut obituaries) = (Traffic::default(), FailureReports::default());
     progress::run("idle", &mut cluster.world, plan.quiet, &mut (&mut traffic, &mut obituaries));
     let false_alarms = obituaries.victims;
@@ -200,14 +251,20 @@ fn measure(request: &Request, plan: &Plan, profile: Profile) -> Figures {
     }
 }
 
-fn build(seed: &Seed, arguments: &ClusterArguments, profile: Profile) -> Cluster {
-    let base = Duration::from_secs_f64(arguments.latency / 1e3);
-    let world = World::new(seed, Latency { base, jitter: base / 10 });
+fn build(seed: &Seed, arguments: &ClusterArguments, zones: &Zones, profile: Profile) -> Cluster {
+    let latency = |from: usize, to: usize| {
+        let base =
+            Duration::from_secs_f64(if from == to { arguments.latency } else { zones.zone_latency } / 1e3);
+        Latency { base, jitter: base / 10 }
+    };
+    let latencies: Vec<Vec<Latency>> =
+        (0..zones.count).map(|from| (0..zones.count).map(|to| latency(from, to)).collect()).collect();
+    let world = World::on(seed, Network::with_zones(seed, &latencies));
     let (mut number, foreign) = (0, |nodes: u32| (f64::from(nodes) * arguments.serf / 100.0).floor());
     Cluster::settle(
         world,
         arguments.nodes,
-        |_| 0,
+        |node| node % zones.count,
         |config| {
             config.profile = profile;
             number += 1;

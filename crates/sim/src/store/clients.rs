@@ -98,12 +98,15 @@ impl World {
             }
             5 | 6 if self.is_long => self.keep_session(at),
             5..12 => {
-                let call = Call::Read(id, pair.history.call(Vec::new()), key);
-                self.call(
-                    at,
-                    get(id, key, self.options.bug == Some(PlantedBug::UnconfirmedRead), None),
-                    call,
-                );
+                let (number, is_stale) =
+                    (pair.history.call(Vec::new()), self.options.bug == Some(PlantedBug::UnconfirmedRead));
+                let request = if number % 4 == 3 {
+                    let verb = if key.is_some() { Verb::GetOrEmpty } else { Verb::GetTree };
+                    Request::transaction(vec![Op::new(verb, name(id, key))], is_stale)
+                } else {
+                    get(id, key, is_stale, None)
+                };
+                self.call(at, request, Call::Read(id, number, key));
             }
             _ => self.write(at, id),
         }
@@ -119,8 +122,15 @@ impl World {
             let (verb, more) = match (self.rng.below(12), session) {
                 (0 | 1, Some(session)) => (Verb::Lock(session), vec![Step::Lock(key, value, session)]),
                 (2, Some(session)) => (Verb::Unlock(session), vec![Step::Unlock(key, value, session)]),
+                (3, _) if value % 2 == 0 => {
+                    (Verb::DeleteCas(index), vec![Step::DeleteIf(key, pair.seen[key].0)])
+                }
                 (3, _) => (Verb::Delete, vec![Step::Delete(key)]),
                 (4, _) => (Verb::DeleteTree, vec![Step::Delete(0), Step::Delete(1)]),
+                (5, Some(session)) if value % 2 == 0 => {
+                    (Verb::CheckSession(session), vec![Step::Held(key, session)])
+                }
+                (5, _) if value % 3 == 0 => (Verb::Get, vec![Step::Exists(key)]),
                 (5, _) => {
                     (if index == 0 { Verb::CheckNotExists } else { Verb::CheckIndex(index) }, vec![expect])
                 }
@@ -324,7 +334,8 @@ fn name(pair: u64, key: Option<usize>) -> Text {
 
 fn cells(found: &Found) -> [(Cell, u64); 2] {
     let mut cells = [(None, 0); 2];
-    for (key, entry) in found.entries() {
+    // `GetOrEmpty` has an entry for a missing key too.
+    for (key, entry) in found.entries().filter(|(_, entry)| entry.create_index > 0) {
         let value = entry.value.to_string().parse().expect("clients write numbers");
         cells[usize::from(key.ends_with(b"b"))] =
             (Some((value, entry.session.as_deref().copied())), entry.modify_index);

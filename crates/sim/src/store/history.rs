@@ -21,6 +21,12 @@ pub enum Step {
     Unlock(usize, u64, u128),
     /// Deletes the key.
     Delete(usize),
+    /// Deletes the key, and fails if it exists and is not this.
+    DeleteIf(usize, Cell),
+    /// Fails unless the key exists.
+    Exists(usize),
+    /// Fails unless this session holds the key.
+    Held(usize, u128),
     /// Fails unless the key is this. A read is a transaction of these that has succeeded.
     Expect(usize, Cell),
     /// Ends a session, which releases its keys.
@@ -107,6 +113,9 @@ impl Model {
             }
             Step::Unlock(key, value, id) if holder(key) == Some(id) => self.cells[key] = Some((value, None)),
             Step::Delete(key) => self.cells[key] = None,
+            Step::DeleteIf(key, cell) if [None, cell].contains(&self.cells[key]) => self.cells[key] = None,
+            Step::Exists(key) if self.cells[key].is_some() => {}
+            Step::Held(key, id) if holder(key) == Some(id) => {}
             Step::Expect(key, cell) if self.cells[key] == cell => {}
             Step::Destroy(id) => {
                 self.ended.insert(id);

@@ -29,14 +29,13 @@ mod rules;
 mod settling;
 mod world;
 
+use crate::campaign::{self, Verdict};
 use crate::report::numbers::{count, seconds};
+use crate::say;
 use crate::seed::Seed;
-use crate::{progress, say};
 use faults::Fault;
 use rules::Check;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 use world::{Options, Outcome, simulate};
 
 /// Purpose, in one line.
@@ -50,25 +49,14 @@ pub fn run(seed: &Seed, worlds: u64, without: &[String], is_traced: bool) -> Res
     let faults = without.iter().map(|name| parse(name)).collect::<Result<_, _>>()?;
     let options = Options { without: faults, is_traced, ..Options::default() };
     let flag = if without.is_empty() { String::new() } else { format!(" --without={}", without.join(",")) };
-    let (next, outcomes) = (AtomicU64::new(0), Mutex::new(Vec::new()));
-    let bar = progress::bar("worlds", worlds);
-    let work = || {
-        while let Some(number) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|number| *number < worlds)
-        {
-            // A single world uses the seed itself, so that the printed command reproduces it.
-            let name = if worlds == 1 { seed.to_string() } else { format!("{seed}/{number}") };
-            let outcome = simulate(&Seed::new(&name), &options);
-            if let Some(broken) = &outcome.broken {
-                let again = format!("cargo xtask sim store --seeds 1 --seed '{name}'{flag} --trace");
-                bar.suspend(|| say::line(format_args!("{broken}\n    {again}")));
-            }
-            outcomes.lock().expect("no thread panics while holding it").push(outcome);
-            bar.inc(1);
-        }
-    };
-    let threads = thread::available_parallelism().map_or(1, usize::from).min(worlds as usize);
-    thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
-    bar.finish_and_clear();
+    let outcomes = Mutex::new(Vec::new());
+    campaign::run(seed, worlds, is_traced, |seed| {
+        let outcome = simulate(&seed, &options);
+        let broken = outcome.broken.clone();
+        outcomes.lock().expect("no thread panics while holding it").push(outcome);
+        Some(format!("{}\n    cargo xtask sim store --seeds 1 --seed '{seed}'{flag} --trace", broken?))
+    });
+
     let outcomes = outcomes.into_inner().expect("no thread panicked while holding it");
     Ok(summarize(&outcomes, worlds >= WHOLE && without.is_empty()))
 }
@@ -107,14 +95,16 @@ fn summarize(outcomes: &[Outcome], needs_coverage: bool) -> bool {
     say::line(format_args!(
         "{cut_short} worlds ended early, without an eligible host or one that knew the last epoch"
     ));
-    let verdict = match failures {
-        0 if missing.is_empty() => "every rule held".to_owned(),
-        0 => format!("never came up: {}", missing.join(", ")),
-        _ => format!("{failures} worlds broke a rule"),
-    };
+    if !missing.is_empty() {
+        say::line(format_args!("never came up: {}", missing.join(", ")));
+    }
+    let mut verdict = Verdict::default();
+    for world in outcomes {
+        verdict.add(world.hosts, world.broken.is_some());
+    }
+    let verdict = verdict.text("hosts");
     say::line(format_args!(
-        "{} worlds, {} of virtual time, {} events, digest {:016x}\n{verdict}",
-        count(outcomes.len() as u64),
+        "{} of virtual time, {} events, digest {:016x}\n{verdict}",
         seconds(outcomes.iter().map(|world| world.time.as_secs_f64()).sum()),
         count(outcomes.iter().map(|world| world.events).sum()),
         outcomes.iter().fold(0, |digest, world| digest ^ world.digest),

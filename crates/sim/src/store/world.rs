@@ -42,6 +42,7 @@ pub(super) struct Options {
 #[derive(Debug, PartialEq)]
 pub(super) struct Outcome {
     pub(super) broken: Option<String>,
+    pub(super) hosts: usize,
     pub(super) struck: SortedSet<Fault>,
     pub(super) checked: SortedMap<Check, u64>,
     pub(super) time: Duration,
@@ -146,10 +147,10 @@ pub(super) fn simulate(seed: &Seed, options: &Options) -> Outcome {
     if catch_unwind(AssertUnwindSafe(|| world.run())).is_err() {
         world.oracle.broken = Some("panic".to_owned());
     }
-    let World { oracle, struck, events, digest, now, .. } = world;
+    let World { oracle, machines, struck, events, digest, now, .. } = world;
     let time = now.since(START);
     let broken = oracle.broken.map(|what| format!("after {:.3} s: {what}", time.as_secs_f64()));
-    Outcome { broken, struck, checked: oracle.checked, time, events, digest }
+    Outcome { broken, hosts: machines.len(), struck, checked: oracle.checked, time, events, digest }
 }
 
 /// The port is the number of the machine.

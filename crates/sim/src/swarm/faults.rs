@@ -94,6 +94,8 @@ pub(super) struct Faults<'a> {
     pub(super) impostors: &'a [HostId],
     /// Old key and new key, or none.
     pub(super) keys: &'a [Key],
+    /// Factor for the packets that the whole network loses or damages.
+    pub(super) severity: f64,
     pub(super) from: Instant,
     pub(super) until: Instant,
 }
@@ -135,7 +137,7 @@ impl Faults<'_> {
                 self.strike(episode, &mut rng, world);
             }
         }
-        Self::plan_weather(&weather, world);
+        self.plan_weather(&weather, world);
         struck
     }
 
@@ -206,7 +208,7 @@ impl Faults<'_> {
     }
 
     /// Combines all weather faults into one [`Weather`] for each period.
-    fn plan_weather(episodes: &[Episode], world: &mut World) {
+    fn plan_weather(&self, episodes: &[Episode], world: &mut World) {
         let turns: SortedSet<Instant> =
             episodes.iter().flat_map(|episode| [episode.from, episode.until]).collect();
         for turn in turns {
@@ -214,13 +216,13 @@ impl Faults<'_> {
             for episode in episodes.iter().filter(|episode| episode.from <= turn && turn < episode.until) {
                 let share = episode.share;
                 match episode.fault {
-                    Fault::Loss => weather.loss = Chance::of(share * 0.5),
+                    Fault::Loss => weather.loss = Chance::of(share * 0.5 * self.severity),
                     Fault::Duplication => weather.duplication = Chance::of(share * 0.5),
                     Fault::Reordering => {
                         weather.reordering = Chance::of(share * 0.5);
                         weather.delay = Duration::from_millis(200);
                     }
-                    Fault::Corruption => weather.corruption = Chance::of(share * 0.2),
+                    Fault::Corruption => weather.corruption = Chance::of(share * 0.2 * self.severity),
                     Fault::Mtu => weather.mtu = 600 + (share * 1000.0) as usize,
                     Fault::Choppy => weather.is_choppy = true,
                     _ => {}

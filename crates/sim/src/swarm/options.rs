@@ -10,7 +10,10 @@ use villein_core::time::Duration;
 /// Size, network and settings of a world.
 #[derive(Clone, Debug)]
 pub(super) struct Options {
+    /// Nodes that join one by one, take the commands of operators, and may be struck by any fault.
     pub(super) nodes: usize,
+    /// Further nodes of a large world. They know each other from the start, and only faults of the whole network strike them.
+    pub(super) crowd: usize,
     pub(super) profile: Profile,
     /// Length of the time with faults.
     pub(super) fault_time: Duration,
@@ -27,8 +30,41 @@ pub(super) struct Options {
 /// Time after which such worlds forget members that are gone. It is longer than the time with faults.
 const SHORT_MEMORY: Duration = Duration::from_mins(5);
 
+/// Size above which a world is large. Each change then reaches so many nodes that the world can afford only a few hundred.
+const LARGE: usize = 200;
+
+/// The nodes of a large world that are not in its crowd.
+const ACTIVE_NODES: usize = 10;
+
 impl Options {
-    pub(super) fn draw(seed: &Seed) -> Options {
+    /// Draws the options of a world, and its size unless that is given.
+    pub(super) fn draw(seed: &Seed, size: Option<usize>) -> Options {
+        let drawn = Options::draw_small(seed);
+        match size {
+            None => drawn,
+            Some(nodes) if nodes <= LARGE => Options { nodes, ..drawn },
+            // Slower timings and Serf's dialect would need hours of virtual time to agree.
+            Some(size) => Options {
+                nodes: ACTIVE_NODES,
+                crowd: size - ACTIVE_NODES,
+                profile: Profile::LAN,
+                fault_time: Duration::from_secs(60),
+                is_mixed: false,
+                is_forgetful: false,
+                ..drawn
+            },
+        }
+    }
+
+    pub(super) fn size(&self) -> usize {
+        self.nodes + self.crowd
+    }
+
+    pub(super) fn is_large(&self) -> bool {
+        self.crowd > 0
+    }
+
+    fn draw_small(seed: &Seed) -> Options {
         let mut rng = seed.rng("options");
         let nodes = match rng.below(8) {
             0 => 40 + rng.below(40),
@@ -40,6 +76,7 @@ impl Options {
         let latency = |from, to| if from == to { Latency::LAN } else { Latency::WAN };
         Options {
             nodes,
+            crowd: 0,
             profile,
             fault_time: Duration::from_secs(60) + rng.duration_below(Duration::from_secs(120)),
             keys: keys(&mut rng),

@@ -1,5 +1,7 @@
 //! The trial of one world. A cluster forms, faults strike, everything is repaired, and the cluster must be at peace
 //! within a time that follows from its configuration.
+//!
+//! For thousands of nodes that time is more than an hour, so a large world goes on as soon as it is at peace.
 
 use super::coverage::Coverage;
 use super::faults::{Fault, Faults};
@@ -11,6 +13,7 @@ use crate::network::{Change, HostId, Weather};
 use crate::seed::Seed;
 use crate::world::{Deed, Return, Watcher, World};
 use villein_core::command::{Command, KeyRequest, Outage, QueryParams};
+use villein_core::internal::live_fingerprint;
 use villein_core::member::Tags;
 use villein_core::rng::Rng;
 use villein_core::snapshot::Restored;
@@ -20,6 +23,12 @@ use villein_sorted::internal::SortedSet;
 
 /// Time in which a cluster forms before the first fault.
 const FORMING: Duration = Duration::from_secs(15);
+
+/// Time for which a large world must seem to be at peace before its rules are asked: two windows of the rule for quiet clusters.
+const SEEMING_PEACE: Duration = Duration::from_secs(41);
+
+/// Factor for the losses of a large world. With half of all packets lost, its nodes would suspect each other for hours.
+const LARGE_SEVERITY: f64 = 0.04;
 
 /// Result of a world.
 #[derive(Debug)]
@@ -38,6 +47,7 @@ struct Trial {
     world: World,
     hosts: Vec<HostId>,
     impostors: Vec<HostId>,
+    crowd: Vec<HostId>,
     rng: Rng,
     events: u32,
     /// Whether some nodes may have the new key and others not.
@@ -45,30 +55,28 @@ struct Trial {
 }
 
 /// Runs the world of a seed, without the given faults.
-pub(super) fn live(seed: &Seed, without: &SortedSet<Fault>, watch: &mut impl Watcher) -> Outcome {
-    let (mut trial, struck, heal) = Trial::begin(seed, without);
+pub(super) fn live(
+    seed: &Seed,
+    options: Options,
+    without: &SortedSet<Fault>,
+    watch: &mut impl Watcher,
+) -> Outcome {
+    let mut court = Court::new(checkers::all());
+    let (mut trial, struck, heal) = Trial::begin(seed, options, without, &mut court);
     let mut coverage = Coverage::default();
     coverage.plan(struck);
-    let mut court = Court::new(checkers::all());
     let peace = Bounds::of(&trial.world).agreement();
     // Phases: the length, whether the cluster must be at peace at the end, and the change that follows.
-    let parts: [(Duration, bool, Step); 5] = [
+    let parts: [(Duration, bool, Step); 6] = [
         (heal, false, Trial::mend),
         (peace, true, Trial::upkeep),
         (UPKEEP, false, Trial::lose_one),
         (peace, true, Trial::restart_some),
-        (UPKEEP, false, |_| {}),
+        (UPKEEP, false, Trial::start_lost),
+        (if trial.options.is_large() { LONE_START } else { Duration::ZERO }, false, |_| {}),
     ];
     for (length, is_peace, next) in parts {
-        let end = trial.world.now() + length;
-        let mut watch = (&mut court, (&mut coverage, &mut *watch));
-        // The steps are short, so that a broken rule ends the world soon.
-        while trial.world.now() < end && watch.0.violation().is_none() {
-            trial.world.run((trial.world.now() + Duration::from_secs(1)).min(end), &mut watch);
-        }
-        if is_peace && court.violation().is_none() {
-            court.conclude(&trial.world);
-        }
+        trial.run_phase(length, is_peace, &mut court, &mut (&mut coverage, &mut *watch));
         if court.violation().is_some() {
             break;
         }
@@ -86,7 +94,8 @@ pub(super) fn live(seed: &Seed, without: &SortedSet<Fault>, watch: &mut impl Wat
 
 /// Digest of everything that the nodes of a seed do during the faults.
 pub(super) fn digest(seed: &Seed) -> Digest {
-    let (mut trial, _, heal) = Trial::begin(seed, &SortedSet::new());
+    let (mut trial, _, heal) =
+        Trial::begin(seed, Options::draw(seed, None), &SortedSet::new(), &mut Court::default());
     let mut digest = Digest::default();
     trial.world.run_for(heal, &mut digest);
     digest
@@ -95,9 +104,11 @@ pub(super) fn digest(seed: &Seed) -> Digest {
 /// Length of the phase in which a healthy cluster is used.
 const UPKEEP: Duration = Duration::from_secs(60);
 
+/// Time for which nothing else happens after the lost process of a large world has started again. The rule for starts needs that.
+const LONE_START: Duration = Duration::from_secs(15);
+
 impl Trial {
-    fn new(seed: &Seed) -> Trial {
-        let options = Options::draw(seed);
+    fn new(seed: &Seed, options: Options) -> Trial {
         let mut world = World::on(seed, options.network(seed));
         let mut rng = seed.rng("hosts");
         let mut add = |name: usize| {
@@ -108,12 +119,30 @@ impl Trial {
         // There are fewer impostors than nodes, so that another node can decide the vote on a name: with equal sides
         // both would win.
         let impostors: Vec<HostId> = (0..(options.nodes - 1).min(2)).map(&mut add).collect();
-        Trial { options, world, hosts, impostors, rng: seed.rng("operators"), events: 0, is_rekeyed: false }
+        let crowd = (options.nodes..options.size()).map(&mut add).collect();
+        Trial {
+            options,
+            world,
+            hosts,
+            impostors,
+            crowd,
+            rng: seed.rng("operators"),
+            events: 0,
+            is_rekeyed: false,
+        }
     }
 
     /// Creates a world and plans its faults. Returns their kinds, and the time until they end.
-    fn begin(seed: &Seed, without: &SortedSet<Fault>) -> (Trial, SortedSet<Fault>, Duration) {
-        let mut trial = Trial::new(seed);
+    fn begin(
+        seed: &Seed,
+        options: Options,
+        without: &SortedSet<Fault>,
+        court: &mut Court,
+    ) -> (Trial, SortedSet<Fault>, Duration) {
+        let mut trial = Trial::new(seed, options);
+        if trial.options.is_large() {
+            trial.start_crowd(court);
+        }
         let (from, length) = (trial.world.now() + FORMING, FORMING + trial.options.fault_time);
         let until = trial.world.now() + length;
         let faults = Faults {
@@ -122,6 +151,7 @@ impl Trial {
             hosts: &trial.hosts,
             impostors: &trial.impostors,
             keys: &trial.options.keys,
+            severity: if trial.options.is_large() { LARGE_SEVERITY } else { 1.0 },
             from,
             until,
         };
@@ -132,12 +162,62 @@ impl Trial {
         (trial, struck, length)
     }
 
-    /// Starts all hosts within a second. Each joins one that started earlier.
+    fn start_crowd(&mut self, court: &mut Court) {
+        for host in &self.crowd {
+            self.world.act(Deed::Start(*host));
+        }
+        self.world.run(self.world.now(), court);
+        self.world.acquaint();
+        court.on_acquainted(&self.world);
+    }
+
+    /// Runs the world for this time, or until a rule is broken. With `is_peace`, the rules about the final state must hold then.
+    fn run_phase(&mut self, length: Duration, is_peace: bool, court: &mut Court, watch: &mut impl Watcher) {
+        let begin = self.world.now();
+        // The rule for the detection of failures is applied only after this time.
+        let shortest = Bounds::of(&self.world).detection() + Duration::from_secs(1);
+        let mut troubled = begin;
+
+        // The steps are short, so that a broken rule ends the world soon.
+        while self.world.now() < begin + length && court.violation().is_none() {
+            let now = (self.world.now() + Duration::from_secs(1)).min(begin + length);
+            self.world.run(now, &mut (&mut *court, &mut *watch));
+            let is_failure_awaited = self.crowd.last().is_some_and(|lost| self.world.node(*lost).is_none());
+            if !(is_peace && self.options.is_large() && self.seems_at_peace()) {
+                troubled = now;
+            } else if now.since(troubled) >= SEEMING_PEACE
+                && !(is_failure_awaited && now.since(begin) < shortest)
+            {
+                if court.conclude_early(&self.world) {
+                    return;
+                }
+                troubled = now;
+            }
+        }
+        if is_peace && court.violation().is_none() {
+            court.conclude(&self.world);
+        }
+    }
+
+    /// Whether all nodes know the same live members, and have nothing to tell. It is much cheaper than the rules.
+    fn seems_at_peace(&self) -> bool {
+        let nodes = || self.world.hosts().filter_map(|(_, host)| host.node());
+        let first = nodes().next().map(live_fingerprint);
+        nodes().all(|node| {
+            let stats = node.stats();
+            Some(live_fingerprint(node)) == first
+                && stats.intent_queue + stats.event_queue + stats.query_queue == 0
+        })
+    }
+
+    /// Starts all hosts within a second. Each joins the crowd, or else one that started earlier.
     fn form(&mut self) {
         for (number, host) in self.hosts.iter().enumerate() {
             let at = self.world.now() + self.rng.duration_below(Duration::from_secs(1));
             self.world.plan(at, Deed::Start(*host));
-            if number > 0 {
+            if let Some(member) = self.crowd.get(number) {
+                self.world.join(at + Duration::from_secs(1), *host, &[*member]);
+            } else if number > 0 {
                 let friend = self.hosts[self.rng.below(number)];
                 self.world.join(at + Duration::from_secs(1), *host, &[friend]);
             }
@@ -192,13 +272,19 @@ impl Trial {
             self.world.act(Deed::Resume(host));
             self.world.act(Deed::FillDisk(host, false));
             let is_alone = self.world.node(host).is_none_or(|node| !node.others_live());
-            let is_lost = 2 * self.known(host) < self.hosts.len();
+            let is_lost = 2 * self.known(host) < self.options.size();
             self.world.act(Deed::Start(host));
             // A node that knows no live member, or less than half of the hosts, is told by its operator where to join.
             // All others must find together by themselves.
             if is_alone || is_lost {
-                let friends: Vec<HostId> =
-                    self.hosts.iter().copied().filter(|friend| *friend != host).take(3).collect();
+                let friends: Vec<HostId> = self
+                    .crowd
+                    .iter()
+                    .chain(&self.hosts)
+                    .copied()
+                    .filter(|friend| *friend != host)
+                    .take(3)
+                    .collect();
                 self.world.join(now + Duration::from_secs(1), host, &friends);
             }
         }
@@ -254,8 +340,16 @@ impl Trial {
 
     /// Kills one process of a quiet cluster for good.
     fn lose_one(&mut self) {
-        let host = self.hosts[self.rng.below(self.hosts.len())];
-        self.world.act(Deed::Kill(host));
+        let drawn = self.hosts[self.rng.below(self.hosts.len())];
+        // A large world must test the detection by itself, and the drawn process may have ended already.
+        self.world.act(Deed::Kill(self.crowd.last().copied().unwrap_or(drawn)));
+    }
+
+    /// Starts the lost process of a large world again.
+    fn start_lost(&mut self) {
+        if let Some(lost) = self.crowd.last() {
+            self.world.act(Deed::Start(*lost));
+        }
     }
 
     /// Restarts some or all processes of a quiet cluster: at the same moment, or within some seconds.

@@ -21,10 +21,9 @@ const SLACK: f64 = 1.5;
 /// Options.
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "fleet")]
-#[command(next_help_heading = "Options for `fleet`")]
 pub struct Options {
     /// Comma-separated numbers of hosts, the smallest first
-    #[arg(long, value_name = "SIZES", value_delimiter = ',', default_value = "10,100,1000")]
+    #[arg(long, alias = "nodes", value_name = "SIZES", value_delimiter = ',', default_value = "10,100,1000")]
     #[arg(value_parser = clap::value_parser!(u32).range(6..))]
     hosts: Vec<u32>,
 }
@@ -111,7 +110,9 @@ pub fn run(seed: &Seed, options: &Options, is_traced: bool) -> bool {
     for miss in &misses {
         say::line(miss);
     }
-    say::line(if misses.is_empty() { "every goal is met" } else { "some goals are missed" });
+    let verdict = if misses.is_empty() { "every goal is met" } else { "some goals are missed" };
+    let sizes: Vec<String> = options.hosts.iter().map(u32::to_string).collect();
+    say::line(format_args!("{verdict} with {} hosts", sizes.join(", ")));
     misses.is_empty()
 }
 

@@ -91,8 +91,8 @@ pub(super) fn campaign(seed: &Seed, worlds: u64, focus: Option<Procedure>, is_tr
     let value = focus.and_then(|procedure| procedure.to_possible_value());
     let flag = value.map(|value| format!(" --procedure={}", value.get_name())).unwrap_or_default();
     let tally = run_worlds(seed, worlds, |seed, tally| {
-        let (verdict, coverage, inputs) = run(&seed, focus, None, is_traced);
-        tally.lock().expect("no worker panics").add(verdict.is_err(), &coverage, inputs);
+        let (verdict, coverage, inputs, hosts) = run(&seed, focus, None, is_traced);
+        tally.lock().expect("no worker panics").add(hosts, verdict.is_err(), &coverage, inputs);
         let (rule, what) = verdict.err()?;
         Some(format!(
             "{rule:?}: {what}\n    cargo xtask sim agents --operator{flag} --seeds 1 --seed '{seed}' --trace"
@@ -106,12 +106,13 @@ pub(super) fn campaign(seed: &Seed, worlds: u64, focus: Option<Procedure>, is_tr
     )
 }
 
+/// Also returns the number of inputs that the agents got, and of the machines that were used.
 fn run(
     seed: &Seed,
     focus: Option<Procedure>,
     planted: Option<Planted>,
     is_traced: bool,
-) -> (Verdict, Coverage, u64) {
+) -> (Verdict, Coverage, u64, usize) {
     let plan = Plan {
         seed: seed.clone(),
         roles: vec![Role::default(); MACHINES],
@@ -143,7 +144,7 @@ fn run(
     let verdict = operator
         .work(focus)
         .map_err(|(rule, what)| (rule, format!("at {}: {what}", time(operator.world.now))));
-    (verdict, operator.world.env.coverage, operator.world.inputs)
+    (verdict, operator.world.env.coverage, operator.world.inputs, operator.next_machine as usize)
 }
 
 impl Operator<'_> {

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 use villein_core::rng::Rng;
+use villein_fuzzer::Corpus;
 use villein_sim::fuzz::{Target, seeds, targets};
-use villein_sim::internal::fuzz::Corpus;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -83,8 +83,19 @@ fn instance_targets_pass_mutated_seeds() {
 fn parser_targets_pass_mutated_seeds() {
     let seeds = seeds(&root().join("crates")).expect("the golden bytes are there");
     for (name, run) in targets().filter(|(name, _)| {
-        ["compose", "encrypted_values", "filters", "grpc", "hcl", "mounts", "netlink", "signatures"]
-            .contains(name)
+        [
+            "compose",
+            "encrypted_values",
+            "filters",
+            "grpc",
+            "hcl",
+            "mounts",
+            "native_decoder",
+            "netlink",
+            "serf_decoder",
+            "signatures",
+        ]
+        .contains(name)
     }) {
         let inputs: Vec<&Vec<u8>> =
             seeds.iter().filter(|(target, _)| *target == name).map(|(_, bytes)| bytes).collect();

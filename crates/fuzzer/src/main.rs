@@ -1,15 +1,15 @@
 //! `cargo xtask fuzz`: runs the targets of `fuzz/` one after the other, and says what came of it.
 //!
 //! cargo-fuzz builds and runs them, on the stable toolchain and without a sanitizer. Each target works in a directory below
-//! `target`, which gets its packed corpus and the golden bytes, and is minimised afterwards. The canary comes first: if its
+//! `target`, which gets its packed corpus and, if the simulator is needed anyway, the golden bytes, and is minimised afterwards. The canary comes first: if its
 //! fault is not found, the others would find none either. Invariant: only `--repack` changes a tracked file.
 
 use std::fs;
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use villein_sim::fuzz::{self, seeds};
-use villein_sim::internal::fuzz::Corpus;
+use std::process::{Command, ExitCode, Stdio};
+use villein_fuzzer::Corpus;
+use villein_sorted::internal::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 /// Target that has a fault on purpose.
@@ -27,7 +27,7 @@ const SECONDS: u32 = 60;
 
 #[derive(Debug, PartialEq, Eq)]
 struct Options {
-    targets: Vec<&'static str>,
+    targets: Vec<String>,
     seconds: u32,
     /// Whether the minimised inputs replace the packed corpus.
     repacks: bool,
@@ -44,13 +44,22 @@ struct Outcome {
     finding: Option<PathBuf>,
 }
 
-/// `[TARGET ...] [--seconds N] [--repack]`; says whether nothing was found but the canary.
-pub(crate) fn run(arguments: &[String]) -> Result<bool, String> {
-    fuzz(&parse(arguments)?)
+/// `[TARGET ...] [--seconds N] [--repack]`; succeeds if nothing was found but the canary.
+fn main() -> ExitCode {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    match parse(&arguments).and_then(|options| fuzz(&options)) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::from(2)
+        }
+    }
 }
 
 fn parse(arguments: &[String]) -> Result<Options, String> {
-    let mut options = Options { targets: Vec::new(), seconds: SECONDS, repacks: false };
+    let (known, mut options) =
+        (targets()?, Options { targets: Vec::new(), seconds: SECONDS, repacks: false });
     let mut arguments = arguments.iter();
     while let Some(argument) = arguments.next() {
         if argument == "--seconds" {
@@ -59,48 +68,65 @@ fn parse(arguments: &[String]) -> Result<Options, String> {
                 number.filter(|number| *number > 0).ok_or("--seconds requires a positive number")?;
         } else if argument == "--repack" {
             options.repacks = true;
+        } else if known.contains(argument) {
+            options.targets.push(argument.clone());
         } else {
-            let mut names = fuzz::targets().map(|(name, _)| name);
-            options.targets.push(names.find(|name| name == argument).ok_or_else(|| {
-                let names: Vec<&str> = fuzz::targets().map(|(name, _)| name).collect();
-                format!("unknown target '{argument}'; the targets are {}", names.join(", "))
-            })?);
+            return Err(format!("unknown target '{argument}'; the targets are {}", known.join(", ")));
         }
     }
     if options.targets.is_empty() {
-        options.targets.extend(fuzz::targets().map(|(name, _)| name));
+        options.targets = known;
     }
     Ok(options)
 }
 
+/// The names of all targets but the canary.
+fn targets() -> Result<Vec<String>, String> {
+    let dir = root().join("fuzz/targets");
+    let files = fs::read_dir(&dir).map_err(|error| failure(&dir, &error))?;
+    let names = files.filter_map(|file| Some(file.ok()?.path().file_stem()?.to_str()?.to_owned()));
+    Ok(names.filter(|name| name != CANARY).collect::<SortedSet<_>>().into_iter().collect())
+}
+
+/// Whether a target is a function of the simulator. The others build with `villein-core` alone.
+fn needs_simulator(target: &str) -> bool {
+    fs::read_to_string(root().join(format!("fuzz/targets/{target}.rs")))
+        .is_ok_and(|text| text.contains("villein_sim"))
+}
+
+/// The arguments of `cargo fuzz` that name a target and its build.
+fn build_of(target: &str) -> Vec<&str> {
+    let features = (!needs_simulator(target)).then_some("--no-default-features");
+    ["-s", "none"].into_iter().chain(features).chain([target]).collect()
+}
+
 fn fuzz(options: &Options) -> Result<bool, String> {
-    let installed = Command::new("cargo-fuzz").arg("--version").output();
-    if !installed.is_ok_and(|output| output.status.success()) {
-        return Err("cargo-fuzz is not installed: run 'cargo install --locked cargo-fuzz'".to_owned());
-    }
     if run_target(CANARY, CANARY_SECONDS)?.finding.is_none() {
         return Err(format!("the fuzzer did not find the canary's planted bug within {CANARY_SECONDS} s"));
     }
     println!("\nThe fuzzer found the canary's planted bug, as expected.");
+    if options.targets.iter().any(|target| needs_simulator(target)) {
+        add_golden_bytes()?;
+    }
 
     // The results so far are reported even if a later target cannot be run.
     let mut outcomes = Vec::new();
     let result = options.targets.iter().try_for_each(|target| {
-        outcomes.push((*target, run_target(target, options.seconds)?));
+        outcomes.push((target, run_target(target, options.seconds)?));
         minimise(target)?;
         let (_, outcome) = outcomes.last_mut().expect("it was just added");
         outcome.new_inputs = collect(&root(), target, options.repacks)?;
         Ok::<(), String>(())
     });
 
-    println!("\n{:<12}{:>14}{:>10}{:>12}  finding", "target", "executions", "per s", "new inputs");
+    println!("\n{:<17}{:>14}{:>10}{:>12}  finding", "target", "executions", "per s", "new inputs");
     for (target, Outcome { executions, per_second, new_inputs, finding }) in &outcomes {
         let shown = finding.as_ref().map_or("none".to_owned(), |path| path.display().to_string());
-        println!("{target:<12}{executions:>14}{per_second:>10}{new_inputs:>12}  {shown}");
+        println!("{target:<17}{executions:>14}{per_second:>10}{new_inputs:>12}  {shown}");
     }
     for (target, outcome) in &outcomes {
         if let Some(path) = &outcome.finding {
-            println!("\nTo reproduce: cargo fuzz run -s none {target} {}", path.display());
+            println!("\nTo reproduce: cargo fuzz run {} {}", build_of(target).join(" "), path.display());
         }
     }
     if !options.repacks && outcomes.iter().any(|(_, outcome)| outcome.new_inputs > 0) {
@@ -115,13 +141,12 @@ fn fuzz(options: &Options) -> Result<bool, String> {
 fn run_target(target: &str, seconds: u32) -> Result<Outcome, String> {
     unpack(&root(), target)?;
     let corpus = format!("{WORKING_DIRS}/{target}");
-    seed(target)?;
 
     let mut outcome = Outcome::default();
     let time = format!("-max_total_time={seconds}");
     // An input that takes so many seconds or megabytes is a finding too.
     let limits = ["--", "-timeout=10", "-rss_limit_mb=2048", "-print_final_stats=1", &time];
-    let arguments = [&["run", "-s", "none", target, &corpus], &limits[..]].concat();
+    let arguments = [&["run"][..], &build_of(target), &[&corpus], &limits].concat();
     let complaint = cargo_fuzz(&arguments, |line| outcome.read(line))?;
     if let (Some(said), None) = (&complaint, &outcome.finding) {
         return Err(format!("cannot run {target}: {said}"));
@@ -138,7 +163,10 @@ fn run_target(target: &str, seconds: u32) -> Result<Outcome, String> {
 /// One input for each branch is enough to go on from. How often each was taken would make ten times as many.
 fn minimise(target: &str) -> Result<(), String> {
     let corpus = format!("{WORKING_DIRS}/{target}");
-    match cargo_fuzz(&["cmin", "-s", "none", target, &corpus, "--", "-use_counters=0"], |_| ())? {
+    match cargo_fuzz(
+        &[&["cmin"][..], &build_of(target), &[&corpus, "--", "-use_counters=0"]].concat(),
+        |_| (),
+    )? {
         Some(said) => Err(format!("cannot minimise the corpus of {target}: {said}")),
         None => Ok(()),
     }
@@ -169,12 +197,13 @@ fn unpack(root: &Path, target: &str) -> Result<(), String> {
     add_inputs(&root.join(WORKING_DIRS).join(target), Corpus::read(root, target)?.inputs())
 }
 
-/// Adds the golden bytes of a target to its working directory.
-fn seed(target: &str) -> Result<(), String> {
-    let seeds =
-        seeds(&root().join("crates")).map_err(|error| format!("cannot read the golden bytes: {error}"))?;
-    let own = seeds.iter().filter(|(name, _)| *name == target).map(|(_, bytes)| &bytes[..]);
-    add_inputs(&root().join(WORKING_DIRS).join(target), own)
+/// Has the simulator add the first inputs of all targets to their working directories.
+fn add_golden_bytes() -> Result<(), String> {
+    let mut command = Command::new("cargo");
+    command.args(["run", "--package=villein-sim", "--features=netlink", "--", "fuzz-seeds", WORKING_DIRS]);
+    let status =
+        command.current_dir(root()).status().map_err(|error| format!("cannot run cargo: {error}"))?;
+    if status.success() { Ok(()) } else { Err("the simulator has not written the first inputs".to_owned()) }
 }
 
 /// Names each file after its contents, so that it replaces no other input.
@@ -255,16 +284,24 @@ mod tests {
     #[test]
     fn targets_and_duration_are_selectable() {
         let parsed = |words: &str| parse(&words.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
-        let chosen = Options { targets: vec!["rpc", "mdns"], seconds: 5, repacks: false };
+        let chosen = Options { targets: vec!["rpc".into(), "mdns".into()], seconds: 5, repacks: false };
         assert_eq!(parsed("rpc --seconds 5 mdns"), Ok(chosen));
 
         let all = parsed("--repack").expect("it is valid");
-        assert_eq!((all.targets.len(), all.repacks), (fuzz::targets().count(), true));
+        assert_eq!((Ok(all.targets), all.repacks), (targets(), true));
 
         assert!(
-            parsed("rcp").is_err_and(|why| why.starts_with("unknown target 'rcp'; the targets are config,"))
+            parsed("rcp").is_err_and(|why| why.starts_with("unknown target 'rcp'; the targets are catalog,"))
         );
         assert!(parsed("--seconds 0").is_err());
+    }
+
+    #[test]
+    fn decoders_build_without_the_simulator() {
+        for target in [CANARY, "native_decoder", "serf_decoder"] {
+            assert!(build_of(target).contains(&"--no-default-features"), "{target}");
+        }
+        assert_eq!(build_of("datagrams"), ["-s", "none", "datagrams"]);
     }
 
     #[test]
