@@ -339,6 +339,12 @@ pub(crate) const PREVIEW_VALUE_ROUNDS: u32 = 32;
 /// Bytes of old and new contents in its reply, for all files together. A client accepts more, but nobody reads such a diff.
 pub(crate) const PREVIEW_BYTES: usize = 8 << 20;
 
+/// Time after which a preview starts its next check although an earlier one still runs. Several may ask one server.
+pub(crate) const PREVIEW_CHECK_GAP: Duration = Duration::from_secs(1);
+
+/// The sum of those times. With many checks, each is shorter.
+pub(crate) const PREVIEW_CHECK_GAPS: Duration = Duration::from_secs(30);
+
 /// Time that a reload waits for its files: a `check`, a `reload` and its undoing may each take [`FILE_COMMAND`].
 pub(crate) const RELOAD_WAIT: Duration = Duration::from_mins(6);
 
@@ -362,6 +368,9 @@ pub const CHECK_FIRST_GAP: Duration = Duration::from_millis(250);
 
 /// Time within which all first runs begin, however many there are.
 pub const CHECK_FIRST_RUNS: Duration = Duration::from_secs(4);
+
+/// Longest time over which checks are spread that have timed out beside each other.
+pub(crate) const CHECK_CONTENDED: Duration = Duration::from_secs(10);
 
 /// The phases of checks are multiples of this, so that hundreds of checks share their wake-ups.
 pub const CHECK_PHASE_STEP: Duration = Duration::from_millis(20);

@@ -7,7 +7,7 @@
 use super::listeners::Listeners;
 use super::probe::{Run, is_http_path};
 use super::retries::Retries;
-use super::spread::Slot;
+use super::spread::{Contention, Slot};
 use crate::config::entry::check::{CheckRule, CheckTarget, Method};
 use crate::config::entry::service::ReportedState;
 use crate::cx::Cx;
@@ -35,6 +35,7 @@ pub(super) struct Check {
     pub(super) slot: Option<Slot>,
     /// Whether its first run since its creation or a reset has got a time.
     is_placed: bool,
+    pub(super) contention: Contention,
     retries: Retries,
     running: Option<Run>,
     /// When the latest run began, if it was an extra one.
@@ -112,6 +113,7 @@ impl Check {
             next: now,
             slot: None,
             is_placed: false,
+            contention: Contention::default(),
             retries: Retries::NEW,
             running: None,
             retried_at: None,
@@ -187,6 +189,7 @@ impl Check {
     pub(super) fn set_unverified(&mut self, is_unverified: bool, now: Instant) {
         if is_unverified != self.unverified_since.is_some() {
             (self.unverified_since, self.next) = (is_unverified.then_some(now), now);
+            self.contention.end_delay();
         }
     }
 
@@ -311,6 +314,7 @@ impl Check {
         (self.has_succeeded, self.failures, self.successes, self.onsets, self.next) = (false, 0, 0, 0, now);
         self.retries = Retries::NEW;
         self.is_placed = false;
+        self.contention = Contention::default();
     }
 
     /// Whether the check often begins to fail, even if it never fails long enough to count as failing.
@@ -336,10 +340,19 @@ impl Check {
         if is_awaited && has_run && self.running.is_none() && (self.is_pending || self.is_failing) {
             self.next = self.next.min(cx.clock.now + CHECK_AWAITED);
         }
-        if may_run && self.may_start() && !was_running && self.retries.next_run(self.next) <= cx.clock.now {
+        if may_run && self.may_start() && !was_running && self.next_run() <= cx.clock.now {
             self.start(listeners, cx);
         }
         has_changed
+    }
+
+    fn next_run(&self) -> Instant {
+        self.contention.delay(self.retries.next_run(self.next))
+    }
+
+    /// Whether a run is waiting for a server.
+    pub(super) fn loads_a_server(&self) -> bool {
+        self.running.is_some() && self.may_load_a_server()
     }
 
     fn start(&mut self, listeners: &mut Listeners, cx: &mut Cx<'_>) {
@@ -351,6 +364,7 @@ impl Check {
 
         self.retried_at = (!is_regular).then_some(now);
         self.retries.on_start();
+        self.contention.on_start(now);
         self.running = Some(Run::start(ChildOwner::Health, &self.rule, listeners, cx));
     }
 
@@ -361,7 +375,7 @@ impl Check {
     }
 
     pub(super) fn deadline(&self, may_run: bool) -> Option<Instant> {
-        let next = (may_run && self.may_start()).then(|| self.retries.next_run(self.next));
+        let next = (may_run && self.may_start()).then(|| self.next_run());
         self.running.as_ref().map_or(next, Run::deadline)
     }
 
@@ -412,6 +426,17 @@ impl Check {
             (self.next, self.successes) = (cx.clock.now + INSTANCE_WARM_UP_PAUSE, 0);
             return false;
         }
+
+        let now = cx.clock.now;
+        let is_contended = result.is_err() && self.contention.explains_timeout(self.rule.timeout, now);
+        let slot = self.slot.filter(|_| is_contended);
+        // After a port may have changed hands, no failure is tolerated.
+        let is_first = self.successes == 0 && self.failures == 0 && self.unverified_since.is_none();
+        if is_first && slot.is_some_and(|slot| self.contention.repeat_once(slot, self.rule.every)) {
+            self.next = now;
+            return false;
+        }
+
         let (was_failing, was_pending) = (self.is_failing, self.is_pending);
         self.onsets = self.onsets << 1 | u64::from(result.is_err() && self.successes > 0);
         if result.is_ok() {
@@ -430,6 +455,10 @@ impl Check {
                 !self.has_succeeded || self.unverified_since.is_some() || self.failures >= self.rule.failures;
         }
         self.reschedule(result.is_ok(), cx);
+        if let Some(slot) = slot.filter(|_| self.is_failing) {
+            self.contention.back_off(slot, self.rule.every, now);
+            self.next = self.next.min(slot.next(self.rule.every, now));
+        }
         if self.is_failing != was_failing {
             self.log(&result, cx);
         }

@@ -461,6 +461,7 @@ impl Health {
             has_changed |= check.on_tick(may_run, is_awaited, &mut self.listeners, cx);
             places -= usize::from(check.is_rationed());
         }
+        spread::note_overlaps(self.all_checks());
         if may_run {
             self.listeners.refresh(cx);
         }

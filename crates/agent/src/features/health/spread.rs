@@ -1,10 +1,12 @@
 //! Keeps the checks of a host apart. Several may ask one server, where they would queue and time out because of each other.
 //!
-//! Each check has a phase of its own within its interval. Invariants: a check reaches its phase by running early, never late.
-//! Only a first run is ever delayed, by less than [`CHECK_FIRST_RUNS`].
+//! Each check has a phase of its own within its interval. Invariant: a passing check reaches its phase by running early, never late.
+//! Only first runs are delayed, and the runs of a failing check that has timed out beside others.
 
 use super::check::Check;
-use crate::limits::{CHECK_FIRST_BURST, CHECK_FIRST_GAP, CHECK_FIRST_RUNS, CHECK_PHASE_STEP};
+use crate::limits::{
+    CHECK_CONTENDED, CHECK_FIRST_BURST, CHECK_FIRST_GAP, CHECK_FIRST_RUNS, CHECK_PHASE_STEP,
+};
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::SortedSet;
 
@@ -22,6 +24,61 @@ impl Slot {
         let phase = ((u128::from(self.0.wrapping_mul(GOLDEN)) * interval) >> u32::BITS) / step * step;
         let elapsed = (u128::from(now.as_nanos()) + interval - phase) % interval;
         now + Duration::from_nanos(u64::try_from(interval - elapsed).unwrap_or(u64::MAX))
+    }
+}
+
+/// What follows from a run that has timed out while other checks were running. It may only have waited behind them.
+#[derive(Debug, Default)]
+pub(super) struct Contention {
+    /// When the latest run began.
+    started: Instant,
+    /// Whether another check has run meanwhile.
+    has_overlapped: bool,
+    has_repeated: bool,
+    not_before: Instant,
+}
+
+impl Contention {
+    pub(super) fn on_start(&mut self, now: Instant) {
+        (self.started, self.has_overlapped) = (now, false);
+    }
+
+    /// Whether the run that ends now has used up its time beside other checks.
+    pub(super) fn explains_timeout(&self, timeout: Duration, now: Instant) -> bool {
+        self.has_overlapped && now.since(self.started) >= timeout
+    }
+
+    /// Has a first run repeated, after the server has worked off all first runs. Returns false if that was done before.
+    pub(super) fn repeat_once(&mut self, slot: Slot, interval: Duration) -> bool {
+        if std::mem::replace(&mut self.has_repeated, true) {
+            return false;
+        }
+        self.back_off(slot, interval, self.started + interval.min(CHECK_CONTENDED));
+        true
+    }
+
+    /// Keeps the next run apart from those of other checks. Quick retries would keep the server overloaded.
+    pub(super) fn back_off(&mut self, slot: Slot, interval: Duration, from: Instant) {
+        self.not_before = slot.next(interval.min(CHECK_CONTENDED), from);
+    }
+
+    pub(super) fn end_delay(&mut self) {
+        self.not_before = Instant::ORIGIN;
+    }
+
+    /// The time at which a run may begin that is due at this one.
+    pub(super) fn delay(&self, due: Instant) -> Instant {
+        due.max(self.not_before)
+    }
+}
+
+/// Takes note of the checks that run at the same time.
+pub(super) fn note_overlaps<'a>(checks: impl Iterator<Item = &'a mut Check>) {
+    let mut running = checks.filter(|check| check.loads_a_server());
+    if let (Some(first), Some(second)) = (running.next(), running.next()) {
+        for check in [first, second].into_iter().chain(running) {
+            check.contention.has_overlapped = true;
+        }
     }
 }
 

@@ -107,6 +107,57 @@ fn checks_of_one_slow_server_never_wait_for_long() {
     assert!((160..=176).contains(&runs) && health.report().is_in_service(), "{runs}");
 }
 
+/// Twelve checks with a timeout of 1.5 s ask a server that has one worker, and needs 0.5 s for each request. It also works on
+/// requests that have timed out, and on none before `hangs_until`. Returns whether a check has failed at any time.
+fn run_behind_one_worker(health: &mut Health, hangs_until: Instant, test: &mut TestCx) -> bool {
+    let (mut running, mut busy_until, mut has_failed) = (Vec::new(), hangs_until, false);
+    while test.clock.now < hangs_until + EVERY * 6 {
+        let now = test.clock.now;
+        test.out = Outbox::new();
+        health.handle(Input::Tick, &mut test.cx());
+        for (id, _) in test.spawned() {
+            // The requests that arrive while it hangs are lost.
+            let done = busy_until.max(now) + Duration::from_millis(500);
+            busy_until = if now < hangs_until { busy_until } else { done };
+            running.push((id, done.min(now + TIMEOUT)));
+        }
+
+        for (id, _) in running.extract_if(.., |(_, end)| *end <= now) {
+            health.handle(Input::Child(id, &ChildStatus::Exited(0), b""), &mut test.cx());
+        }
+        has_failed |= health.report().unavailable().any(|reason| matches!(reason, Reason::CheckFails(_)));
+        test.advance(Duration::from_millis(10));
+    }
+    has_failed
+}
+
+const TIMEOUT: Duration = Duration::from_millis(1500);
+
+fn with_impatient_checks() -> Config {
+    let check = |number| CheckSpec {
+        name: Some(format!("site{number}").into()),
+        command: Some("true".into()),
+        timeout_ns: TIMEOUT.as_nanos().try_into().ok(),
+        ..CheckSpec::default()
+    };
+    Config { checks: (0..12).map(check).collect(), ..config() }
+}
+
+#[test]
+fn first_runs_that_time_out_behind_each_other_fail_no_check() {
+    let (mut health, mut test) = start(with_impatient_checks(), "");
+    assert!(!run_behind_one_worker(&mut health, Instant::ORIGIN, &mut test));
+    assert!(health.report().is_in_service());
+}
+
+#[test]
+fn awaited_checks_do_not_keep_a_recovered_server_overloaded() {
+    let (mut health, mut test) = start(with_impatient_checks(), "");
+    health.handle(Input::Awaited(true), &mut test.cx());
+    assert!(run_behind_one_worker(&mut health, Instant::ORIGIN + EVERY * 4, &mut test));
+    assert!(health.report().is_in_service());
+}
+
 #[test]
 fn stored_results_count_only_in_the_same_boot() {
     assert!(start(with_check(), "boot b1").0.report().is_in_service());

@@ -12,7 +12,7 @@ use crate::cx::ids::ChildOwner;
 use crate::features::duties::check_environment;
 use crate::features::health::{Trial, Verdicts};
 use crate::io::{ChildId, ChildStatus};
-use crate::limits::PREVIEW_CHECKS;
+use crate::limits::{PREVIEW_CHECK_GAP, PREVIEW_CHECK_GAPS, PREVIEW_CHECKS};
 use crate::model::service::State;
 use crate::ops::View;
 use villein_core::text::Text;
@@ -20,7 +20,12 @@ use villein_core::time::Instant;
 use villein_rpc::internal::reload::CheckRun;
 
 #[derive(Debug)]
-pub(super) struct Trials(Vec<Candidate>);
+pub(super) struct Trials {
+    candidates: Vec<Candidate>,
+    /// When the next run begins beside the running ones; `None` if it must wait for one to end, or if none is left.
+    next_start: Option<Instant>,
+    last_start: Instant,
+}
 
 #[derive(Debug)]
 struct Candidate {
@@ -57,7 +62,7 @@ enum Progress {
 impl Trials {
     pub(super) fn new(proposed: &Dynamic, view: View<'_>, cx: &Cx<'_>) -> Trials {
         let current = &cx.settings.dynamic;
-        let mut trials = Trials(Vec::new());
+        let mut trials = Trials { candidates: Vec::new(), next_start: None, last_start: cx.clock.now };
         for rule in &proposed.services {
             trials.add_service(rule, proposed, current, view);
         }
@@ -77,7 +82,7 @@ impl Trials {
         let endpoint = &rule.endpoint;
         let before = current.services.iter().find(|old| old.endpoint.id == endpoint.id);
         let is_critical = !rule.may_fail && replaces_healthy(rule, proposed, view);
-        let count = self.0.len();
+        let count = self.candidates.len();
         for check in &rule.checks {
             let subject = Subject::Instance { id: endpoint.id.clone(), label: endpoint.label() };
             self.add(subject, check, before.map_or(&[], |old| &old.checks), is_critical);
@@ -85,7 +90,7 @@ impl Trials {
 
         if let Some(old) = before
             && is_critical
-            && self.0.len() == count
+            && self.candidates.len() == count
             && old.endpoint.service.port != endpoint.service.port
         {
             self.add_port(old, false);
@@ -113,14 +118,19 @@ impl Trials {
     fn add(&mut self, subject: Subject, rule: &CheckRule, before: &[CheckRule], is_healthy: bool) {
         if rule.method.runs() && !before.contains(rule) {
             let is_critical = is_healthy && !before.iter().any(|old| tests_the_same(old, rule));
-            self.0.push(Candidate { subject, rule: rule.clone(), is_critical, progress: Progress::Waiting });
+            self.candidates.push(Candidate {
+                subject,
+                rule: rule.clone(),
+                is_critical,
+                progress: Progress::Waiting,
+            });
         }
     }
 
-    /// Ends the runs that take too long, and starts further ones. Returns whether all have ended.
+    /// Ends the runs that take too long, and starts a further one. Returns whether all have ended.
     pub(super) fn advance(&mut self, cx: &mut Cx<'_>) -> bool {
         let mut running = 0;
-        for candidate in &mut self.0 {
+        for candidate in &mut self.candidates {
             if let Progress::Running(trial) = &mut candidate.progress {
                 match trial.on_tick(cx) {
                     Some(result) => candidate.progress = Progress::Ended(result),
@@ -129,8 +139,10 @@ impl Trials {
             }
         }
 
-        let waiting = self.0.iter_mut().filter(|one| matches!(one.progress, Progress::Waiting));
-        for candidate in waiting.take(PREVIEW_CHECKS - running) {
+        let gap = PREVIEW_CHECK_GAP.min(PREVIEW_CHECK_GAPS / self.candidates.len().max(1) as u32);
+        let is_due = running == 0 || running < PREVIEW_CHECKS && self.last_start + gap <= cx.clock.now;
+        let mut waiting = self.candidates.iter_mut().filter(|one| matches!(one.progress, Progress::Waiting));
+        if is_due && let Some(candidate) = waiting.next() {
             let env = match &candidate.subject {
                 Subject::Duty(name) => check_environment(name, cx),
                 Subject::Instance { .. } | Subject::Host | Subject::Port { .. } => Vec::new(),
@@ -142,17 +154,22 @@ impl Trials {
                 cx,
             )));
             running += 1;
+            self.last_start = cx.clock.now;
         }
+
+        self.next_start =
+            (running < PREVIEW_CHECKS && waiting.next().is_some()).then(|| self.last_start + gap);
         running == 0
     }
 
     /// Starts no further run.
     pub(super) fn cancel(&mut self) {
-        self.0.retain(|one| !matches!(one.progress, Progress::Waiting));
+        self.candidates.retain(|one| !matches!(one.progress, Progress::Waiting));
+        self.next_start = None;
     }
 
     pub(super) fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
-        for candidate in &mut self.0 {
+        for candidate in &mut self.candidates {
             if let Progress::Running(trial) = &mut candidate.progress
                 && let Some(result) = trial.on_child(id, status, output, cx)
             {
@@ -162,11 +179,11 @@ impl Trials {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let deadlines = self.0.iter().filter_map(|one| match &one.progress {
+        let deadlines = self.candidates.iter().filter_map(|one| match &one.progress {
             Progress::Running(trial) => trial.deadline(),
             Progress::Waiting | Progress::Ended(_) => None,
         });
-        deadlines.min()
+        deadlines.chain(self.next_start).min()
     }
 
     pub(super) fn verdicts(&self) -> Verdicts {
@@ -245,7 +262,7 @@ impl Trials {
     }
 
     fn results(&self) -> impl Iterator<Item = (&Candidate, &Result<(), String>)> {
-        self.0.iter().filter_map(|one| match &one.progress {
+        self.candidates.iter().filter_map(|one| match &one.progress {
             Progress::Ended(result) => Some((one, result)),
             Progress::Waiting | Progress::Running(_) => None,
         })
@@ -269,4 +286,38 @@ fn tests_the_same(old: &CheckRule, new: &CheckRule) -> bool {
         && old.options == new.options
         && old.address == new.address
         && old.timeout <= new.timeout
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{CheckSpec, Config, Settings};
+    use crate::cx::testing::{TestCx, config};
+
+    #[test]
+    fn check_starts_when_the_previous_one_has_ended_or_is_slow() {
+        let check = |number| CheckSpec {
+            name: Some(format!("site{number}").into()),
+            command: Some("true".into()),
+            ..CheckSpec::default()
+        };
+        let settings = Settings::new(Config { checks: (0..3).map(check).collect(), ..config() });
+        let mut trials = Trials { candidates: Vec::new(), next_start: None, last_start: Instant::ORIGIN };
+        for rule in &settings.dynamic.checks {
+            trials.add(Subject::Host, rule, &[], true);
+        }
+        let mut test = TestCx::of(settings);
+        let started = |trials: &mut Trials, test: &mut TestCx| {
+            assert!(!trials.advance(&mut test.cx()));
+            test.spawned().len()
+        };
+
+        assert_eq!([started(&mut trials, &mut test), started(&mut trials, &mut test)], [1, 1]);
+        trials.on_child(test.spawned()[0].0, &ChildStatus::Exited(0), b"", &mut test.cx());
+        assert_eq!(started(&mut trials, &mut test), 2);
+
+        assert_eq!(trials.deadline(), Some(test.clock.now + PREVIEW_CHECK_GAP));
+        test.advance(PREVIEW_CHECK_GAP);
+        assert_eq!(started(&mut trials, &mut test), 3);
+    }
 }
