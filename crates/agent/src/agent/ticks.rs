@@ -50,7 +50,7 @@ impl Agent {
     /// Features get a tick when they need one, and all other parts after every input.
     pub(super) fn tick_parts(&mut self, out: &mut Outbox) {
         let now = self.clock.now;
-        self.send_to_ops(ops::Input::BeforeTicks, out);
+        with_cx!(self, out, |cx| self.ops.before_ticks(&self.features, cx));
         if self.features.health.report().has_clock_stepped(self.clock) {
             self.features.wake(Feature::Health);
         }

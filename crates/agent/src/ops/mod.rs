@@ -67,8 +67,6 @@ pub(crate) enum Input {
     Start,
     /// The context has new settings.
     Reload,
-    /// An input of the agent has been handled, and the features have not had their ticks yet.
-    BeforeTicks,
     /// Ends every input of the agent, because operations wait for the state of several features. An idle one returns at once.
     Tick,
     /// The process is about to exit.
@@ -177,7 +175,6 @@ impl Ops {
         }
         self.catch_up.handle(input, &mut self.service_events, cx);
         self.catalog_file.handle(input, &mut self.service_events, cx);
-        self.doctor.handle(input, view_of!(self, features), cx);
         self.security.handle(input, cx);
         self.history_file.handle(input, &self.history, &self.journal, cx);
         self.discovery.handle(input, cx);
@@ -195,6 +192,12 @@ impl Ops {
             are_changes_stored: self.stored_changes.are_stored(),
         };
         self.drain.handle(input, &mut parts, cx);
+    }
+
+    /// An input of the agent has been handled, and the features have not had their ticks yet.
+    #[inline]
+    pub(crate) fn before_ticks(&mut self, features: &Features, cx: &mut Cx<'_>) {
+        self.doctor.on_tick(view_of!(self, features), cx);
     }
 
     /// Gives a change of the view of services to the operations that follow it.

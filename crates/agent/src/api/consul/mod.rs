@@ -367,7 +367,7 @@ impl Consul {
             .by_timeout
             .first()
             .map(|(until, _)| discovery.index.deadline().map_or(*until, |due| due.min(*until)));
-        [watched, self.watches.deadline(), self.sweep].into_iter().flatten().min()
+        earliest([watched, self.watches.deadline(), self.sweep])
     }
 
     /// The section of `villein info`.

@@ -26,7 +26,7 @@ use crate::model::peer::{Examine, Got, PeerMessage};
 use crate::model::presence::Presence;
 use crate::model::problem::{Acceptance, Code, Placed, causes, folded, kind};
 use crate::model::remedy;
-use crate::ops::{Input, View};
+use crate::ops::View;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::answers_agents;
@@ -336,10 +336,7 @@ impl Doctor {
     }
 
     #[inline]
-    pub(crate) fn handle(&mut self, input: Input, view: View<'_>, cx: &mut Cx<'_>) {
-        if input != Input::BeforeTicks {
-            return;
-        }
+    pub(crate) fn on_tick(&mut self, view: View<'_>, cx: &mut Cx<'_>) {
         self.settings.on_tick(cx);
         self.key_age.on_tick(cx);
         if !self.is_idle() {

@@ -30,6 +30,7 @@ use crate::ops::Input;
 use crate::ops::catalog_file::CatalogFile;
 use crate::ops::discovery::Discovery;
 use villein_core::command::Reply;
+use villein_core::internal::earliest;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
@@ -108,8 +109,9 @@ impl DrainBarrier {
         }
     }
 
+    #[inline]
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.barrier.deadline().into_iter().chain(self.responder.deadline()).min()
+        earliest([self.barrier.deadline(), self.responder.deadline()])
     }
 }
 
