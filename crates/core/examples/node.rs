@@ -4,18 +4,20 @@
 //! cargo run -p villein-core --example node -- NAME 127.0.0.2:7946 [127.0.0.1:7946 ...]
 //! ```
 //!
-//! It prints the cluster's events, and answers each query with the name of the last user event. One thread owns the node. The
-//! others only wait for sockets, so that the node never does.
+//! It prints the cluster's events, and answers each query with the name of the last user event. It exits if it can join none of
+//! the members. One thread owns the node. The others only wait for sockets, so that the node never does.
 
 use std::collections::{HashMap, VecDeque};
+use std::convert::Infallible;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::process::ExitCode;
 use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
 use std::thread;
 use std::time::UNIX_EPOCH;
 use villein_core::Node;
-use villein_core::command::{Command, CommandId};
+use villein_core::command::{Command, CommandId, Reply};
 use villein_core::config::Config;
 use villein_core::io::{Action, Input, Outbox, StreamEvent, StreamId, StreamOp};
 use villein_core::member::{Event, WireAddr};
@@ -49,6 +51,7 @@ struct Driver {
     streams: HashMap<StreamId, Option<Stream>>,
     commands: VecDeque<Command>,
     last_event: Text,
+    has_failed_to_join: bool,
 }
 
 struct Stream {
@@ -57,18 +60,23 @@ struct Stream {
     writer: Sender<Vec<u8>>,
 }
 
-fn main() -> io::Result<()> {
-    let usage = || io::Error::other("usage: node NAME IP:PORT [IP:PORT of a member ...]");
+fn main() -> ExitCode {
     let mut words = std::env::args().skip(1);
-    let name = words.next().ok_or_else(usage)?;
+    let name = words.next().unwrap_or_default();
     let addresses: Vec<SocketAddr> =
-        words.map(|word| word.parse()).collect::<Result<_, _>>().map_err(|_| usage())?;
-    let (own, members) = addresses.split_first().ok_or_else(usage)?;
-    run(&name, *own, members)
+        words.map(|word| word.parse()).collect::<Result<_, _>>().unwrap_or_default();
+    match addresses.split_first().filter(|(own, _)| own.port() != 0) {
+        Some((own, members)) => {
+            let Err(error) = run(&name, *own, members);
+            eprintln!("the node at {own} has stopped: {error}");
+        }
+        None => eprintln!("usage: node NAME IP:PORT [IP:PORT of a member ...]"),
+    }
+    ExitCode::FAILURE
 }
 
-/// Runs a node at this address until the process ends.
-pub(crate) fn run(name: &str, own: SocketAddr, members: &[SocketAddr]) -> io::Result<()> {
+/// Runs a node at this address until it fails.
+pub(crate) fn run(name: &str, own: SocketAddr, members: &[SocketAddr]) -> io::Result<Infallible> {
     let (inbox, arrivals) = mpsc::sync_channel(INBOX);
     let socket = listen(own, &inbox)?;
 
@@ -85,6 +93,7 @@ pub(crate) fn run(name: &str, own: SocketAddr, members: &[SocketAddr]) -> io::Re
         streams: HashMap::new(),
         commands: VecDeque::new(),
         last_event: "none".into(),
+        has_failed_to_join: false,
     };
 
     if !members.is_empty() {
@@ -117,9 +126,11 @@ fn listen(own: SocketAddr, inbox: &SyncSender<Arrival>) -> io::Result<UdpSocket>
 }
 
 impl Driver {
-    fn serve(&mut self, arrivals: &Receiver<Arrival>) -> io::Result<()> {
-        for number in 0.. {
+    fn serve(&mut self, arrivals: &Receiver<Arrival>) -> io::Result<Infallible> {
+        let mut number = 0;
+        while !self.has_failed_to_join {
             if let Some(command) = self.commands.pop_front() {
+                number += 1;
                 self.handle(Input::Command { id: CommandId(number), command });
                 continue;
             }
@@ -130,7 +141,7 @@ impl Driver {
                 Err(_) => self.handle(Input::Tick),
             }
         }
-        Ok(())
+        Err(io::Error::other("no member could be joined"))
     }
 
     fn now(&self) -> Instant {
@@ -178,6 +189,12 @@ impl Driver {
                 Action::Send { to, bytes } => drop(self.socket.send_to(bytes, to)),
                 Action::Stream { id, op } => self.perform(id, op),
                 Action::Event(event) => self.on_event(event),
+                Action::Reply { reply: Reply::Joined { contacted, failures }, .. } => {
+                    for (member, error) in failures {
+                        eprintln!("cannot join {member}: {error}");
+                    }
+                    self.has_failed_to_join = *contacted == 0;
+                }
                 Action::Reply { reply, .. } => println!("{reply:?}"),
                 Action::Note(note) => eprintln!("{note}"),
                 Action::Store(_) => unreachable!("only a node with `Config::snapshot` stores anything"),

@@ -13,7 +13,7 @@ use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::exchange_error::ExchangeError;
-use villein_core::internal::answers_agents;
+use villein_core::internal::is_bare;
 use villein_core::io::StreamId;
 use villein_core::member::{Absence, CallNews, Status};
 use villein_rpc::response::{ExecEnd, ExecRecord};
@@ -65,7 +65,10 @@ impl Requests {
             self.postponed.insert(client, (asked, signing));
             return;
         }
-        if !answers_agents(member.versions) {
+        if is_bare(member.versions) {
+            return refuse("it is a program without an agent", cx);
+        }
+        if !member.versions.take_calls() {
             return refuse("it runs Serf or Villein before 0.2, which does not support 'exec'", cx);
         }
         let request = PeerMessage::Run(Request {

@@ -17,7 +17,7 @@ use crate::ops::status::RUNS_WITHOUT_KEY;
 use crate::ops::why::absence;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
-use villein_core::internal::keyless_peers;
+use villein_core::internal::{is_bare, keyless_peers};
 use villein_core::member::{Absence, Member};
 use villein_core::text::Text;
 use villein_rpc::internal::problems::Finding;
@@ -142,7 +142,9 @@ pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Diagnosis {
         );
     }
     // The snapshot does not say which agent a member runs.
-    let what = if Presence::of_member(member, cx.node) == Presence::Running {
+    let what = if is_bare(member.versions) {
+        "is a program without an agent, so MTU, TCP and one-way connectivity were not tested"
+    } else if Presence::of_member(member, cx.node) == Presence::Running {
         "runs Serf or Villein before 0.2, so MTU, TCP and one-way connectivity were not tested"
     } else {
         "has not answered since this agent started, so it was not tested"

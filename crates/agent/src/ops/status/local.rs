@@ -14,7 +14,7 @@ use crate::model::remedy::{self, argument};
 use crate::ops::{Input, View};
 use crate::text::escape;
 use std::net::IpAddr;
-use villein_core::internal::{MemberHead, answers_agents, earliest, expelled};
+use villein_core::internal::{MemberHead, earliest, expelled};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -281,7 +281,7 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
         // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which agent a
         // member runs.
         let open = MemberHead::all(cx.node).filter(|member| {
-            !answers_agents(member.versions) && Presence::of_member(*member, cx.node) == Presence::Running
+            !member.versions.take_calls() && Presence::of_member(*member, cx.node) == Presence::Running
         });
         let names: Vec<Text> = open.map(|member| member.name.into()).collect();
         if !names.is_empty() {
