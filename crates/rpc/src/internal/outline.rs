@@ -72,11 +72,15 @@ mod tests {
         let parts = split(&encoded(rest.clone()), &["Instances", "Members"]);
         let mut joined = parts[0].clone();
         append_list_head(instances.len(), &mut joined);
-        instances.iter().for_each(|one| one.append(&mut joined));
+        for one in &instances {
+            one.append(&mut joined);
+        }
         joined.extend(&parts[1]);
         append_list_head(members.len(), &mut joined);
-        members.iter().for_each(|one| one.append(&mut joined));
+        for one in &members {
+            one.append(&mut joined);
+        }
         joined.extend(&parts[2]);
-        assert_eq!(joined, encoded(Instances { instances, members, ..rest }));
+        assert_eq!(joined, encoded(Instances { members, instances, ..rest }));
     }
 }

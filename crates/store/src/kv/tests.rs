@@ -6,7 +6,7 @@ use super::watchers::Watchers;
 use super::{Data, Receipts, Ticket};
 use std::collections::BTreeSet;
 use villein_core::internal::store::kv::{
-    Change, Conflict, Error, Found, Limit, Op, Scope, Session, Verb, Write, limits,
+    Change, Conflict, Entry, Error, Found, Item, Limit, Op, Query, Scope, Session, Verb, Write, limits,
 };
 use villein_core::rng::Rng;
 use villein_core::text::Text;
@@ -79,6 +79,46 @@ fn each_verb_has_its_condition() {
             assert_eq!(copy.run([op(verb, key)]), expected, "{verb:?} of {key}");
         }
     }
+}
+
+#[test]
+fn each_verb_returns_its_entries() {
+    let mut store = Store::default();
+    let write = |verb, key| Op { value: "v".into(), ..op(verb, key) };
+    assert_eq!(
+        (store.open(1), store.run([write(Verb::Set, "a/1"), write(Verb::Lock(1), "a/2")])),
+        (Ok(()), Ok(()))
+    );
+
+    let free = Entry { value: "v".into(), create_index: 2, modify_index: 2, ..Entry::default() };
+    let held = Entry { session: Some(1.into()), lock_index: 1, ..free.clone() };
+    let released = Entry { value: Text::default(), session: None, modify_index: 3, ..held.clone() };
+    let item = |key: &str, entry: &Entry| Item::Key(key.into(), entry.clone());
+    for (op, expected) in [
+        (op(Verb::Get, "a/1"), vec![item("a/1", &free)]),
+        (op(Verb::GetOrEmpty, "b"), vec![item("b", &Entry::default())]),
+        (op(Verb::GetTree, "a/"), vec![item("a/1", &free), item("a/2", &held)]),
+        (op(Verb::CheckNotExists, "b"), vec![]),
+        (op(Verb::Delete, "a/1"), vec![]),
+        (write(Verb::Unlock(1), "a/2"), vec![item("a/2", &released)]),
+    ] {
+        if !op.verb.writes() {
+            assert_eq!(
+                store.data.read(&Query::Transaction(vec![op.clone()])).as_ref(),
+                Ok(&expected),
+                "{op:?}"
+            );
+        }
+        let result = store.data.clone().write(&Change::Transaction(vec![op.clone()]), 3, &mut Vec::new());
+        assert_eq!(result, Ok(expected), "{op:?}");
+    }
+}
+
+#[test]
+fn deletion_of_an_absent_key_wakes_no_watcher() {
+    let mut changed = Vec::new();
+    let result = Data::default().write(&Change::Transaction(vec![op(Verb::Delete, "a")]), 1, &mut changed);
+    assert_eq!((result, changed), (Ok(Vec::new()), Vec::new()));
 }
 
 #[test]
