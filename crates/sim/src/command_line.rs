@@ -265,8 +265,10 @@ fn help(name: &'static str) -> String {
         if let Some(aliases) = argument.get_all_aliases() {
             let _ = write!(text, " [also: --{}]", aliases.join(", --"));
         }
-        let values: Vec<String> =
-            argument.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect();
+        let values: Vec<String> = match (name, argument.get_long()) {
+            ("store", Some("without")) => store::fault_names(),
+            _ => argument.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect(),
+        };
         if takes_value && !values.is_empty() {
             let _ = write!(text, "\n{:25}[values: {}]", "", values.join(", "));
         }

@@ -45,5 +45,5 @@ pub mod settings {
 #[cfg(feature = "store")]
 pub mod store {
     pub use crate::store::history::{Cell, History, Step};
-    pub use crate::store::{ABOUT, run};
+    pub use crate::store::{ABOUT, fault_names, run};
 }

@@ -17,6 +17,12 @@ pub(super) fn check(path: &Path, options: &Options, is_traced: bool) -> bool {
     let failure = |file: &PathBuf| match read(file) {
         Ok(plan) => {
             let plan = options.narrow(plan);
+            let is_absent =
+                |number: &&usize| **number > 0 && plan.steps.iter().all(|step| step.number != **number);
+            if let Some(number) = options.only.iter().flatten().find(is_absent) {
+                return Some(format!("{} has no operation {number}: correct --only", file.display()));
+            }
+
             let violation = run::run(&plan, is_traced).violation;
             verdict.add(plan.roles.len(), violation.is_some());
             Some(format!("{}: {}", file.display(), violation?))

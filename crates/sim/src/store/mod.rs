@@ -67,7 +67,18 @@ fn parse(name: &str) -> Result<Fault, String> {
         .iter()
         .copied()
         .find(is_meant)
-        .ok_or_else(|| format!("unknown fault '{name}'; the faults are {:?}", Fault::ALL))
+        .ok_or_else(|| format!("unknown fault '{name}'; the faults are {}", fault_names().join(", ")))
+}
+
+/// The kinds of faults, as `--without` spells them.
+pub fn fault_names() -> Vec<String> {
+    let spell = |(at, letter): (usize, char)| {
+        (at > 0 && letter.is_ascii_uppercase())
+            .then_some('-')
+            .into_iter()
+            .chain([letter.to_ascii_lowercase()])
+    };
+    Fault::ALL.iter().map(|fault| format!("{fault:?}").char_indices().flat_map(spell).collect()).collect()
 }
 
 /// Prints the counts, and returns whether the campaign has passed.
