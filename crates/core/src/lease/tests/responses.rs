@@ -52,3 +52,39 @@ fn response_to_another_ballot_does_not_count() {
         assert!(!acquires_with(change), "{is_grant}");
     }
 }
+
+/// A cluster in which `d` holds `vip` and `other`.
+fn holding_two() -> Cluster {
+    let mut cluster = Cluster::new(5, 3);
+    cluster.want("d", 1, want("vip"));
+    cluster.want("d", 2, want("other"));
+    cluster.run(ms(20));
+    assert_eq!(cluster.holders().len(), 2);
+    cluster
+}
+
+#[test]
+fn release_is_repeated_until_all_voters_have_confirmed_it() {
+    for deaf in [vec![], vec![text("c")]] {
+        let mut cluster = holding_two();
+        cluster.deaf.clone_from(&deaf);
+        (1..=2).for_each(|id| cluster.give_back("d", id));
+        cluster.run(ms(10));
+
+        cluster.packets = 0;
+        cluster.run(TIME / 4);
+        assert_eq!(cluster.packets > 0, !deaf.is_empty(), "{deaf:?}");
+    }
+}
+
+#[test]
+fn confirmation_of_another_release_does_not_count() {
+    let mut cluster = holding_two();
+    cluster.give_back("d", 1);
+    cluster.under_way.clear();
+    cluster.give_back("d", 2);
+
+    cluster.want("e", 1, want("vip"));
+    cluster.run(TIME / 4);
+    assert!(cluster.holders().iter().any(|(name, ..)| name == "e"), "the lost release is sent again");
+}
