@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, fs, io};
 
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 10] = [
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
@@ -17,6 +17,7 @@ const SOURCES: [&str; 9] = [
     "LICENSE-APACHE",
     "LICENSE-MIT",
     "docs",
+    "crates/core/examples/node.rs",
     "crates/dist/examples",
 ];
 

@@ -120,7 +120,7 @@ fn gather(platform: Platform, target: &Path, epoch: Epoch) -> Result<Contents, S
     })
 }
 
-/// The Markdown and licence files in the workspace root, and everything below `docs`.
+/// The Markdown and licence files in the workspace root, everything below `docs`, and the source that the README links to.
 pub fn documents() -> Result<Vec<(String, Vec<u8>)>, String> {
     let root = crate::root();
     let mut names: Vec<String> =
@@ -132,6 +132,7 @@ pub fn documents() -> Result<Vec<(String, Vec<u8>)>, String> {
             names.push(name);
         }
     }
+    names.push("crates/core/examples/node.rs".to_owned());
     // Hidden files are those of editors.
     names.retain(|name| !name.contains("/."));
     names.sort();
