@@ -40,7 +40,8 @@ pub(super) struct Contention {
 
 impl Contention {
     pub(super) fn on_start(&mut self, now: Instant) {
-        (self.started, self.has_overlapped) = (now, false);
+        self.started = now;
+        self.has_overlapped = false;
     }
 
     /// Whether the run that ends now has used up its time beside other checks.
