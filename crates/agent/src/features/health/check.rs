@@ -433,6 +433,7 @@ impl Check {
         // After a port may have changed hands, no failure is tolerated.
         let is_first = self.successes == 0 && self.failures == 0 && self.unverified_since.is_none();
         if is_first && slot.is_some_and(|slot| self.contention.repeat_once(slot, self.rule.every)) {
+            // The run is due again, but waits for the time that `repeat_once` has chosen.
             self.next = now;
             return false;
         }

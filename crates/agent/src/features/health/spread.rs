@@ -34,7 +34,9 @@ pub(super) struct Contention {
     started: Instant,
     /// Whether another check has run meanwhile.
     has_overlapped: bool,
+    /// Whether a first run was discarded already. A second timeout counts, so that a hung service still fails.
     has_repeated: bool,
+    /// No run begins earlier.
     not_before: Instant,
 }
 
