@@ -1,4 +1,4 @@
-//! The Redis example of the failover guide, with real servers. A client of the floating address must find every key.
+//! The Redis example of the manual, with real servers. A client of the floating address must find every key.
 
 use crate::harness::gateways::{FIRST, Gateways, NEIGHBOUR, SECOND, V4};
 use crate::harness::has_programs;
@@ -6,7 +6,7 @@ use crate::support::{Program, Spawned, run, wait_until};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-const GUIDE: &str = include_str!("../../../../../docs/guides/failover.md");
+const GUIDE: &str = include_str!("../../../../../docs/reference/duties.md");
 
 /// What the test adds to the guide's `redis.conf`. The last two lines make a server answer while it loads a small file.
 const TEST_SETTINGS: &str = "protected-mode no\nrepl-diskless-sync-delay 0\n\

@@ -26,8 +26,9 @@ fn blocks() -> Vec<(String, String, String)> {
     let guides = ["guides", "getting-started"]
         .into_iter()
         .flat_map(|dir| fs::read_dir(docs.join(dir)).expect("it exists"));
+    let references = ["templates.md", "duties.md"].map(|page| docs.join("reference").join(page));
     let mut all = Vec::new();
-    for page in guides.flatten().map(|entry| entry.path()).chain([docs.join("reference/templates.md")]) {
+    for page in guides.flatten().map(|entry| entry.path()).chain(references) {
         let (name, text) =
             (page.file_stem().unwrap_or_default().display(), fs::read_to_string(&page).unwrap_or_default());
         let fenced = text.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
