@@ -15,6 +15,7 @@ use villein_rpc::request::{Lock, Resume};
 use villein_rpc::response::{Held, LeaseRecord};
 
 const TOO_MANY_LOCKS: &str = "this host has too many locks, and keeps the last leases for its duties";
+const VOTERS_EXPECTED: &str = "this host has not heard from the voters of its cluster yet";
 
 impl Duties {
     /// Whether another lease of this name leaves one for each duty. Without duties, the limit is that of the leases.
@@ -27,7 +28,7 @@ impl Duties {
             || locks.count() + duties.len() < villein_core::limits::LEASES_WANTED
     }
 
-    /// Begins to ask for a lease for this client.
+    /// Serves a request for a lease, or keeps it until this host can.
     pub(super) fn lock(&mut self, request: LockRequest, cx: &mut Cx<'_>) {
         let is_elected = self.is_for_election(&request);
         let is_ready =
@@ -35,6 +36,19 @@ impl Duties {
         if !is_ready {
             return self.early.push(request);
         }
+
+        // A host that has joined with a token learns its members first, and the voters a moment later.
+        let expects_voters = self.leases.is_none() && cx.settings.expected_store().is_some();
+        if expects_voters && !is_elected && request.lock.wait {
+            cx.respond(request.id, Response::Lease(LeaseRecord::Waiting(VOTERS_EXPECTED.into())));
+            return self.early.push(request);
+        }
+
+        self.ask(request, is_elected, cx);
+    }
+
+    /// Begins to ask for a lease for this client.
+    fn ask(&mut self, request: LockRequest, is_elected: bool, cx: &mut Cx<'_>) {
         let LockRequest { id: ticket, lock, may_hold_duty } = request;
         let id = self.next_want;
         self.next_want += 1;

@@ -52,3 +52,20 @@ fn guard_is_blocked_while_it_reports_so_and_is_connected() {
     duties.handle(Input::Disconnected(CLIENT.conn), &mut test.cx());
     assert!(duties.report().blocked().is_empty());
 }
+
+#[test]
+fn lease_without_voters_waits_only_if_a_store_is_expected() {
+    for (store_id, wait, is_refused) in [(None, true, true), (Some(7), false, true), (Some(7), true, false)] {
+        let mut test = TestCx::new(config());
+        test.settings.dynamic.store_id = store_id;
+        let mut duties = Duties::new([1; 32]);
+        let lock = Lock { name: "job".into(), at_most: 1, wait, ..Lock::default() };
+        let request = Input::Lock(LockRequest { id: CLIENT, lock, may_hold_duty: true });
+        for input in [Input::ProcessStarted, Input::Boottime(Duration::ZERO), Input::Start, request] {
+            duties.handle(input, &mut test.cx());
+        }
+
+        assert_eq!(format!("{:?}", test.effects).contains("Refused"), is_refused, "{store_id:?} {wait}");
+        assert_eq!(duties.early.is_empty(), is_refused, "{store_id:?} {wait}");
+    }
+}
