@@ -4,6 +4,7 @@
 
 use super::keys::Keys;
 use super::register::{self, HARMLESS};
+use super::tags::WEIGHTS;
 use crate::config::decoder::decode;
 use crate::config::entry::registration_json::to_json;
 use crate::config::entry::{check, entries, service};
@@ -211,10 +212,18 @@ impl Translator {
             return Err("Villein has no service mesh".to_owned());
         }
         let address = request.address.to_string();
-        if own.has_name(&address)
-            || address.parse().is_ok_and(|ip: IpAddr| ip.is_loopback() || ip.is_unspecified())
-        {
+        let ip = address.parse::<IpAddr>().ok();
+        let is_loopback = ip.is_some_and(|ip| ip.is_loopback()) || address.eq_ignore_ascii_case("localhost");
+        if own.has_name(&address) || ip.is_some_and(|ip| ip.is_loopback() || ip.is_unspecified()) {
             request.address = "".into();
+        }
+        if is_loopback && request.address.is_empty() {
+            self.note(&format!(
+                "clients get this host's address instead of {address}, so the service must listen there too"
+            ));
+        }
+        if request.tags.contains_key(WEIGHTS.as_bytes()) {
+            self.note("'weights' reach clients of the Consul API, but DNS ignores them");
         }
         if request.id == request.name {
             request.id = "".into();
@@ -530,12 +539,14 @@ mod tests {
     }
 
     #[test]
-    fn dropped_check_or_token_has_its_effect_noted() {
+    fn changed_or_dropped_key_has_its_effect_noted() {
         for (keys, expected) in [
             (r#"check { ttl = "9s" }"#, "always counts as healthy"),
             (r#"port = 1 check { http = "http://a/" method = "POST" }"#, "gets a port check"),
             (r#"port = 1 checks = [{ ttl = "9s" }, { tcp = ":1" }]"#, "only its other checks"),
             (r#"port = 1 token = "canary""#, "'token' is dropped"),
+            (r#"port = 1 address = "127.0.0.1""#, "this host's address instead of 127.0.0.1"),
+            (r"port = 1 weights { passing = 9 warning = 1 }", "DNS ignores them"),
         ] {
             let notes = run(&[&format!(r#"service {{ name = "a" {keys} }}"#)]).1.notes.join("\n");
             assert!(notes.contains(expected) && !notes.contains("canary"), "{keys}: {notes}");
