@@ -88,7 +88,9 @@ fn package_works_on_minimal_debian() {
             dpkg -i /villein.deb; /etc/init.d/villein restart; /etc/init.d/villein status
             /etc/init.d/villein stop; grep "graceful leave" /var/log/villein.log
             dpkg --purge villein
-            [ -z "$(ls -d /etc/villein /var/lib/villein /etc/init.d/villein /usr/share/villein)" ]'"#;
+            [ -z "$(ls -d /etc/villein /var/lib/villein /etc/init.d/villein /usr/share/villein)" ]'
+        mkdir var/lib/villein; mount -t tmpfs tmpfs var/lib/villein; touch var/lib/villein/snapshot
+        chroot . sh -exc 'dpkg -i /villein.deb; dpkg --purge villein; [ -z "$(ls -A /var/lib/villein)" ]'"#;
     std::thread::scope(|scope| {
         for release in ["bookworm", "trixie"] {
             scope.spawn(move || {
