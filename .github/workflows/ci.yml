@@ -30,15 +30,6 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - name: Prepare Rust and Docker
-        run: |
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          rustup component add clippy rustfmt
-          apt-get update -qq
-          apt-get install -y -qq --no-install-recommends docker.io iptables
-          # The runner mounts the socket of its own daemon here.
-          umount /var/run/docker.sock
-          rm /var/run/docker.sock
-          setsid --fork dockerd >/var/log/dockerd.log 2>&1
-          timeout 60 sh -c 'until docker info >/dev/null 2>&1; do sleep 1; done'
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/prepare-container
       - run: .ci/run
