@@ -238,7 +238,7 @@ pub mod model {
     }
 
     pub mod problem {
-        pub use crate::model::problem::{CLUSTER_PREFIX, listed, reference};
+        pub use crate::model::problem::{CLUSTER_PREFIX, Description, codes, describe, listed, reference};
     }
     pub mod remedy {
         pub use crate::model::remedy::{ALL, argument};

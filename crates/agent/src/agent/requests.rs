@@ -175,7 +175,7 @@ impl Agent {
             Conn::Rpc(conn) => self.rpc.respond(conn, id.seq, response, cx),
             Conn::Http(conn) if conn & CONSUL_CONN != 0 =>
                 self.consul.respond(conn, response, sources!(self), cx),
-            Conn::Http(conn) => self.http.respond(conn, response, view!(self), cx),
+            Conn::Http(conn) => self.http.respond(conn, response, &self.ops.status, view!(self), cx),
             Conn::Gossip(_) | Conn::Dns(_) => unreachable!("only RPC and HTTP clients make requests"),
         });
     }

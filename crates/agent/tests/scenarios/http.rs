@@ -60,6 +60,11 @@ fn a_misspelt_parameter_selects_no_member() {
         ("/v1/services?host=", 400),
         ("/v1/services?brief=true&reasons=true", 400),
         ("/v1/services?state=healthy", 200),
+        ("/v1/services?history=yes", 400),
+        ("/v1/duties/", 400),
+        ("/v1/duties/nosuch", 404),
+        ("/v1/problems/nosuch", 404),
+        ("/v1/problems/host-failed", 200),
         ("/livez?x", 400),
         ("/?x", 200),
     ]

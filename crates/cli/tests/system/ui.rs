@@ -273,7 +273,68 @@ fn services_and_duties_are_shown_with_a_token() {
     browser.wait_for("shop: 1/2 healthy");
     let first = "['web2', 'Unhealthy', '<b>no database</b>', ' ago'].filter((text) => !instances.rows[0].innerText.includes(text))";
     browser.wait_until_equal(&format!("'missing: ' + {first}"), "missing: ");
+    browser.wait_until_equal("instances.querySelector('.check').innerText", "Command, every 1s");
+    let day = "[...instances.querySelector('.day').children].slice(-2).map((period) => period.className)";
+    browser.wait_until_equal(day, "healthy,critical");
     assert_eq!(browser.value(MISPLACED), "");
+
+    browser.wait_for("Code: instance-failing");
+    browser.value("document.querySelector('#problems a[href*=problems]').click()");
+    browser.wait_for("instance-failing: 1 problem now");
+    browser.wait_for("Meaning");
+    assert_eq!(browser.value(MISPLACED), "");
+}
+
+#[test]
+fn duty_has_a_page_and_checks_show_no_secret() {
+    if !can_run(&[("chromium", "chromium")]) {
+        return;
+    }
+    let (net, dir) = (Net::new("duty"), TempDir::new("duty"));
+    let start = |number: u8| {
+        let check = "http://127.0.0.1:7380/?canary-in-path";
+        let config = json!({
+            "http_addr": [format!("127.0.0.{number}:7380")], "retry_join": ["127.0.0.1"],
+            "snapshot_path": dir.path(&format!("{number}.snap")), "lease_voters": ["lb1"], "accept_single_voter": true,
+            "duties": [{"name": "vip", "addresses": ["10.0.0.100/32 dev lo"]}],
+            "services": [
+                {"name": "shop", "port": 8080, "check": check, "headers": {"X-Key": "canary-in-header"}, "every": "2s"},
+                {"name": "queue", "port": 8081, "check": "true canary-in-command"},
+            ],
+        });
+        let path = dir.path(&format!("{number}.json"));
+        std::fs::write(&path, config.to_string()).expect("the directory is writable");
+        net.agent(
+            &format!("lb{number}"),
+            &format!("127.0.0.{number}"),
+            &[&format!("-config-file={}", path.display())],
+        )
+    };
+    let first = start(1);
+    let mut browser = Browser::open(&net, &dir, "http://127.0.0.1:7380/");
+    browser.wait_for("vip leader");
+    let _second = start(2);
+    browser.wait_for("vip standby");
+    let version = env!("CARGO_PKG_VERSION");
+    browser.wait_until_equal("[...hosts.rows].map((row) => row.cells[4].innerText)", &[version; 2].join(","));
+    assert_eq!(browser.value(MISPLACED), "");
+
+    browser.value("duties.querySelector('a').click()");
+    browser.wait_for("vip: runs on lb1");
+    browser.wait_for("10.0.0.100 configured on lb1, lb2");
+    assert_eq!(net.client(&first, &["duties", "-move=vip"]).status, Some(0));
+    browser.wait_for("Moved from lb1 to lb2");
+    let roles = "[...$('duty-hosts').rows].map((row) => `${row.cells[0].innerText} ${row.cells[1].innerText.trim()}`)";
+    browser.wait_until_equal(roles, "lb2 Leader,lb1 Standby");
+    assert_eq!(browser.value(MISPLACED), "");
+
+    browser.new_window("http://127.0.0.1:7380/#lb2");
+    browser.wait_for("HTTP on port 7380, every 2s");
+    browser.wait_for("Command, every");
+    assert_eq!(browser.value(MISPLACED), "");
+    let status = net.client(&first, &["status", "-format=json", "lb2"]).stdout;
+    assert!(status.contains("service_checks") && !status.contains("canary"), "{status}");
+    assert!(!browser.value("document.body.innerHTML").contains("canary"));
 }
 
 #[test]

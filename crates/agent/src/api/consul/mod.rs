@@ -29,7 +29,7 @@ use self::routes::{Next, Query};
 use self::watches::Watches;
 use super::http::permit::Permit;
 use super::http::response::Response;
-use super::http::session::{Activity, Incoming, Session, of_largest_account};
+use super::http::session::{Activity, Incoming, Session, Wanted, of_largest_account};
 use super::http::transfer::Transfer;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
@@ -141,7 +141,7 @@ impl Consul {
             request.token = request.any_token().map(<[u8]>::to_vec);
             session.count_token(&request, cx);
             let (client, has_body) = (RequestId { conn: Conn::Http(conn), seq: 0 }, request.wants_body());
-            session.doing = Activity::Looking { has_body, services: None };
+            session.doing = Activity::Looking { has_body, wanted: Wanted::Response };
             let next = routes::next(&mut request, &body, (client, session.peer), from, cx);
             session.permit =
                 next.as_ref().ok().and_then(Next::right).map(|right| Permit::new(&request, right));

@@ -25,7 +25,7 @@ use self::permit::{Permit, Right};
 use self::request::Request;
 use self::response::{JSON, Response, begin_stream, refuse};
 use self::routes::Next;
-use self::session::{Activity, Incoming, Session, of_largest_account};
+use self::session::{Activity, Incoming, Session, Wanted, of_largest_account};
 use self::transfer::Transfer;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
@@ -33,7 +33,8 @@ use crate::cx::request::{RegisterError, RequestId, RequestKind, Response as Outc
 use crate::cx::state_file::{self, StateFile};
 use crate::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
 use crate::limits::{HTTP_CONNECTIONS, HTTP_SIGN_OF_LIFE, HTTP_SWEEP};
-use crate::ops::{View, status};
+use crate::ops::View;
+use crate::ops::status::{self, StatusCollector};
 use serde_json::{Map, Value};
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -128,12 +129,12 @@ impl Http {
                 }
             }
             Next::Forward { body, may_change } => {
-                session.doing = Activity::Looking { has_body: request.wants_body(), services: None };
+                session.doing =
+                    Activity::Looking { has_body: request.wants_body(), wanted: Wanted::Response };
                 cx.emit(Effect::Request(Box::new(crate::cx::request::Request { id, may_change, body })));
             }
-            Next::Services(selection) => {
-                session.doing =
-                    Activity::Looking { has_body: request.wants_body(), services: Some(selection.into()) };
+            Next::AfterStatus(wanted) => {
+                session.doing = Activity::Looking { has_body: request.wants_body(), wanted };
                 let body = AnyRequest::Status(StatusOf::default());
                 cx.emit(Effect::Request(Box::new(crate::cx::request::Request {
                     id,
@@ -260,11 +261,21 @@ impl Http {
     }
 
     /// Sends a client the response to the request that it waits for.
-    pub(crate) fn respond(&mut self, conn: u64, response: Outcome, view: View<'_>, cx: &mut Cx<'_>) {
+    pub(crate) fn respond(
+        &mut self,
+        conn: u64,
+        response: Outcome,
+        collector: &StatusCollector,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) {
         let response = match response {
             Outcome::Node(_, reply) => return self.on_reply(conn, &reply, view, cx),
             Outcome::Status(status) => match self.sessions.get(&conn).map(|session| &session.doing) {
-                Some(Activity::Looking { services: Some(selection), .. }) => {
+                Some(Activity::Looking { wanted: Wanted::Releases, .. }) => {
+                    routes::releases(collector, cx).into()
+                }
+                Some(Activity::Looking { wanted: Wanted::Services(selection), .. }) => {
                     selection.respond(Some(&status), &mut self.lists, view, cx)
                 }
                 _ => Response::new(JSON, status::json(&status).into_bytes()).into(),

@@ -6,21 +6,25 @@ use super::query::PendingQuery;
 use super::records::line;
 use super::request::{Method, Request};
 use super::response::{JSON, Response, refuse};
+use super::session::Wanted;
 use super::transfer::Transfer;
 use super::{access, metrics};
 use crate::api::access::Need;
 use crate::config::entry::registration_json::from_json;
 use crate::cx::Cx;
-use crate::ops::View;
-use crate::text::gojson::Object;
-use serde_json::Value;
+use crate::model::problem;
+use crate::ops::status::StatusCollector;
+use crate::ops::{View, why};
+use crate::text::gojson::{Object, text};
+use crate::text::time::time;
+use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
 use villein_core::command::{Command, QueryParams};
 use villein_core::text::Text;
 use villein_rpc::internal::Voters;
 use villein_rpc::internal::{AnyRequest, Deregister, DutyList, Register};
 use villein_rpc::request::StatusOf;
-use villein_rpc::response::Stats;
+use villein_rpc::response::{Stats, Trace};
 
 /// The web UI as one document, so that it needs no further routes and no token before it can ask for one.
 const PAGE: &str = concat!(
@@ -33,6 +37,8 @@ const PAGE: &str = concat!(
     include_str!("ui/cluster.js"),
     include_str!("ui/catalog.js"),
     include_str!("ui/views.js"),
+    include_str!("ui/problems.js"),
+    include_str!("ui/duties.js"),
     include_str!("ui/store.js"),
     include_str!("ui/services.js"),
     include_str!("ui/hosts.js"),
@@ -57,8 +63,8 @@ pub(super) enum Next {
         body: AnyRequest,
         may_change: bool,
     },
-    /// Collect the status of the cluster, and answer with these instances and the reasons in it.
-    Services(Selection),
+    /// Collect the status of the cluster, and answer with this part of it.
+    AfterStatus(Wanted),
     /// Give the node this command, and answer when it is done.
     Fire(Command),
     /// Send this query, and stream the answers.
@@ -69,12 +75,14 @@ pub(super) enum Next {
 fn route(path: &[&str], method: Method) -> Option<(Method, Need, &'static [&'static str])> {
     Some(match path {
         ["" | "livez" | "readyz"] => (Method::Get, Need::Nothing, &[]),
-        ["metrics"] | ["v1", "info" | "coordinates" | "duties" | "voters"] => (Method::Get, Need::Read, &[]),
+        ["metrics"]
+        | ["v1", "info" | "coordinates" | "duties" | "releases" | "voters"]
+        | ["v1", "duties" | "problems", _] => (Method::Get, Need::Read, &[]),
         ["v1", "status"] => (Method::Get, Need::Read, &["node"]),
         ["v1", "members"] => (Method::Get, Need::Read, &["name", "status", "tag", "near"]),
         ["v1", "targets"] => (Method::Get, Need::Read, &["port", "service", "name", "status", "tag"]),
         ["v1", "services"] | ["v1", "services", _] => {
-            (Method::Get, Need::Read, &["state", "host", "reasons", "brief"])
+            (Method::Get, Need::Read, &["state", "host", "reasons", "brief", "history"])
         }
         ["v1", "events"] => (Method::Get, Need::Read, &["since"]),
         ["v1", "events", _] => (Method::Post, Need::Change, &["coalesce"]),
@@ -154,9 +162,12 @@ pub(super) fn next(
         ["v1", "voters"] => return forward(AnyRequest::Voters),
         ["v1", "duties"] if cx.lacks_leases() => Ok(duties(&DutyList::default(), cx)),
         ["v1", "duties"] => return forward(AnyRequest::Duties),
+        ["v1", "releases"] => return Next::AfterStatus(Wanted::Releases),
         ["v1", "coordinates"] => return Next::List(members::coordinates(request, lists, cx).into()),
         ["v1", "events"] => return stream(request),
         ["v1", kind, ""] => Err(format!("the name is missing: use /v1/{kind}/NAME")),
+        ["v1", "duties", _] => Ok(duty(&request.path[2], view, cx)),
+        ["v1", "problems", code] => Ok(problem(code)),
         ["v1", "services", ref name @ ..] => {
             return services(name.first().copied(), request, lists, view, cx);
         }
@@ -240,7 +251,7 @@ fn list(result: Result<Transfer, String>) -> Next {
 
 fn services(name: Option<&str>, request: &Request, lists: &mut Lists, view: View<'_>, cx: &Cx<'_>) -> Next {
     match Selection::parse(name, request) {
-        Ok(selection) if selection.wants_reasons => Next::Services(selection),
+        Ok(selection) if selection.wants_reasons => Next::AfterStatus(Wanted::Services(selection.into())),
         Ok(selection) => Next::List(selection.respond(None, lists, view, cx)),
         Err(why) => Next::Answer(refuse(400, &why)),
     }
@@ -252,6 +263,37 @@ pub(super) fn duties(duties: &DutyList, cx: &Cx<'_>) -> Response {
         body["store_leader"] = leader.to_string().into();
     }
     Response::new(JSON, line(&body))
+}
+
+/// The hosts that offer a duty, and its moves. Both are known without a quorum.
+fn duty(name: &Text, view: View<'_>, cx: &Cx<'_>) -> Response {
+    let report = view.features.duties.report();
+    let hosts: Vec<Value> = report.hosts(name).map(|host| json!(text(host))).collect();
+    let change =
+        |trace: &Trace| json!({"time": time(trace.at), "kind": text(&trace.kind), "text": text(&trace.what)});
+    let changes: Vec<Value> = why::duty_traces(name, report.terms(), cx).iter().map(change).collect();
+
+    if hosts.is_empty() && changes.is_empty() {
+        return refuse(404, "no host offers a duty of this name");
+    }
+    Response::new(JSON, line(&json!({"name": text(name), "hosts": hosts, "changes": changes})))
+}
+
+fn problem(code: &str) -> Response {
+    let Some(problem::Description { code, meaning, severities, causes, remedies }) = problem::describe(code)
+    else {
+        return refuse(404, "this release has no problem with this code");
+    };
+    let body = json!({"code": code, "meaning": meaning, "severities": severities, "causes": causes, "remedies": remedies});
+    Response::new(JSON, line(&body))
+}
+
+pub(super) fn releases(collector: &StatusCollector, cx: &Cx<'_>) -> Response {
+    let mut releases = Map::new();
+    for (release, hosts) in collector.releases(cx) {
+        releases.insert(release.to_owned(), hosts.iter().map(|host| text(host)).collect());
+    }
+    Response::new(JSON, line(&json!({"releases": releases})))
 }
 
 pub(super) fn voters(voters: &Voters) -> Response {

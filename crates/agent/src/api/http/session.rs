@@ -81,8 +81,8 @@ enum Output {
 pub(crate) enum Activity {
     /// It reads the next request.
     Reading,
-    /// The agent works on a forwarded request. With `services`, its status only supplies the reasons for them.
-    Looking { has_body: bool, services: Option<Box<Selection>> },
+    /// The agent works on a forwarded request.
+    Looking { has_body: bool, wanted: Wanted },
     /// An event was given to the node.
     Firing,
     /// Events are wanted, and the journal of the last agent is being read.
@@ -104,6 +104,17 @@ pub(crate) enum Incoming {
     Nothing,
     /// The client has no further request.
     End,
+}
+
+/// What the client of a forwarded request gets.
+#[derive(Debug)]
+pub(crate) enum Wanted {
+    /// The agent's response.
+    Response,
+    /// These instances, with the reasons from the status.
+    Services(Box<Selection>),
+    /// The releases that the hosts have reported for the status.
+    Releases,
 }
 
 impl Session {

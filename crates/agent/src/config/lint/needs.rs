@@ -13,7 +13,8 @@ use crate::config::values;
 use villein_core::text::Text;
 
 /// The remedy for a duty that was meant to run at certain times.
-pub(super) const CRON_RECIPE: &str = "to run a job on a schedule, call 'villein lock -try' from cron, as \"Run a cron job on one host\" in docs/guides/failover.md describes";
+pub(super) const CRON_RECIPE: &str =
+    "to run a job on a schedule, call 'villein lock -try' from cron, as docs/guides/cron-jobs.md describes";
 
 /// Something without which a setting has no effect.
 #[derive(Clone, Copy, Debug)]

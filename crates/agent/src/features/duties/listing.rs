@@ -102,7 +102,12 @@ impl Listing {
 
 /// Why a host in the list does not vote: this reason, or the one that applies to a managed list.
 fn or_if_managed(why: &'static str, cx: &Cx<'_>) -> &'static str {
-    if cx.voters.managed().is_some() { "it has lost its state, and has not been taken back yet" } else { why }
+    if cx.voters.managed().is_some() {
+        // Its answer is the same in both cases.
+        "it has just started, or has lost its state and has not been taken back yet"
+    } else {
+        why
+    }
 }
 
 /// Takes note of offers. The first word about a host counts, because this host knows itself best.

@@ -3,7 +3,7 @@
 use super::Health;
 use super::check::{Check, CheckResult};
 use super::services::has_own_socket;
-use crate::config::entry::check::CheckTarget;
+use crate::config::entry::check::{CheckRule, CheckTarget};
 use crate::config::entry::service::Source;
 use crate::io::Clock;
 use crate::io::tls::Validity;
@@ -140,6 +140,12 @@ impl<'a> Report<'a> {
             .services
             .instances()
             .filter_map(|local| Some((&*local.instance_label, local.worst().last.as_ref()?)))
+    }
+
+    /// The rules of all checks of instances, each with the label of its instance.
+    pub(crate) fn service_rules(self) -> impl Iterator<Item = (&'a str, &'a CheckRule)> {
+        let instances = self.0.services.instances();
+        instances.flat_map(|local| local.checks.iter().map(|check| (&*local.instance_label, &check.rule)))
     }
 
     /// The checks of all instances, and those of the host that clients have registered.

@@ -8,6 +8,7 @@
 mod acceptance;
 pub(crate) mod causes;
 mod dependency;
+mod description;
 mod page;
 mod released;
 pub(crate) mod row;
@@ -17,6 +18,7 @@ pub(crate) mod tests;
 
 pub(crate) use self::acceptance::Acceptance;
 pub(crate) use self::dependency::Dependency;
+pub use self::description::{Description, codes, describe};
 pub use self::page::reference;
 pub(crate) use self::released::{Coding, ReleasedProblem};
 pub(crate) use self::table::Code;

@@ -1,4 +1,4 @@
-//! Generates the entries of `docs/reference/problems.md` from the table.
+//! Generates the entries of `docs/reference/problems.md` from the table. The remedies are only in a [description](super::description).
 
 use super::Code;
 use super::row::{Cause, Maintenance, Subject};
@@ -43,14 +43,6 @@ fn entry(code: Code) -> String {
     };
     facts.extend(maintenance.map(|rule| format!("**Notification:** {rule}.")));
 
-    match row.remedies {
-        [] => {}
-        [only] => facts.push(format!("**Remedy:** {}.", markdown(only))),
-        several => {
-            let items: Vec<String> = several.iter().map(|remedy| markdown(remedy)).collect();
-            facts.push(format!("**Remedy,** depending on the case:\n  - {}.", items.join(".\n  - ")));
-        }
-    }
     format!("### {}\n\n{}\n\n- {}", row.code, row.meaning.trim(), facts.join("\n- "))
 }
 
@@ -72,24 +64,4 @@ fn subject(subject: Subject) -> &'static str {
         Subject::Site => "the site check",
         Subject::Described => "as `villein status` shows it",
     }
-}
-
-/// A remedy with its commands as code, and its placeholders in capitals.
-fn markdown(template: &str) -> String {
-    let mut text = String::new();
-    let mut is_command = false;
-    let mut is_placeholder = false;
-    for character in template.chars() {
-        match character {
-            '{' | '}' => is_placeholder = character == '{',
-            // Outside a command, a quote after a letter is an apostrophe.
-            '\'' if is_command || !text.ends_with(char::is_alphanumeric) => {
-                is_command = !is_command;
-                text.push('`');
-            }
-            _ if is_placeholder => text.push(character.to_ascii_uppercase()),
-            _ => text.push(character),
-        }
-    }
-    text
 }

@@ -278,7 +278,7 @@ problems! {
         FileInvalidValue = "file-invalid-value": Warning, FILE, File, [invalid_value];
         /// A generated file has waited 20 s for its disk, or for its check or reload command.
         FileSlow = "file-slow": Warning, FILE, File, [hung_disk, slow_file_command];
-        /// A container [mounts a generated file singly](../guides/generated-files.md#files-in-containers), and still has its old contents.
+        /// A container [mounts a generated file singly](generated-files.md#files-in-containers), and still has its old contents.
         FileCopyOutdated = "file-copy-outdated": Critical, FILE, File, [single_mount, replaced_mount], has_own_alert: true;
         /// A container mounts a generated file singly, and has its present contents. Only `doctor` on that host says so.
         FileMounted = "file-mounted": Info, FILE, File, [single_mount, replaced_mount], has_own_alert: true;
@@ -292,10 +292,10 @@ problems! {
         /// voters cannot confirm one.
         DutyNoLeader = "duty-no-leader": Critical | Warning, NO_HOLDER, Duty, [no_leader, no_elected_leader],
             scope: Cluster, causes: NO_QUORUM, maintenance: Never, repair: Repair::DutyHasLeader;
-        /// A duty has [lost its last standby](../guides/failover.md#a-lost-standby), so it cannot fail over.
+        /// A duty has [lost its last standby](duties.md#a-lost-standby), so it cannot fail over.
         DutyNoStandby = "duty-no-standby": Warning, STANDBY, Duty, [lost_standby, no_standby, no_elected_standby],
             scope: Remote, causes: NO_STANDBY, repair: Repair::DutyHasStandby;
-        /// The hosts of a duty have [different floating addresses](../guides/failover.md#hosts-with-different-addresses), so a
+        /// The hosts of a duty have [different floating addresses](duties.md#hosts-with-different-addresses), so a
         /// failover would change the addresses that answer.
         DutyAddressesDiffer = "duty-addresses-differ": Warning, STANDBY, Duty, [differing_addresses],
             scope: Cluster, maintenance: Never, has_own_alert: true, repair: Repair::DutyHasStandby;
@@ -307,7 +307,7 @@ problems! {
             hidden_by: &[Code::DutyStuck], repair: Repair::HostInService;
         /// The leader of a duty fails a `may_fail` check, and no other host passes it.
         DutyLeaderUnhealthy = "duty-leader-unhealthy": Warning, DUTY, Duty, [unhealthy_leader], repair: Repair::DutyHasLeader;
-        /// A floating address has [stopped answering a standby](../guides/failover.md#an-address-that-does-not-answer), although
+        /// A floating address has [stopped answering a standby](duties.md#an-address-that-does-not-answer), although
         /// the duty has a leader. The network port of either host may be dead.
         DutyAddressUnreachable = "duty-address-unreachable": Warning, DUTY, Duty, [unreachable_address],
             has_own_alert: true, repair: Repair::Unknowable;
@@ -315,7 +315,7 @@ problems! {
         /// neither `start_after_overlap` nor a `leader_check`. The problem stays until you dismiss it.
         DutyOverlapped = "duty-overlapped": Warning, DUTY, Duty, [overlapped_duty],
             has_own_alert: true, repair: Repair::Unknowable;
-        /// A [lock](../guides/failover.md#distributed-locks) holds the lease of a duty, on a host that does not offer the duty.
+        /// A [lock](../guides/locks.md) holds the lease of a duty, on a host that does not offer the duty.
         DutyLocked = "duty-locked": Critical, DUTY, Duty, [locked_duty], scope: Remote, repair: Repair::DutyHasLeader;
         /// A host cannot stop a duty, so it keeps the lease.
         DutyStuck = "duty-stuck": Critical, STUCK, Duty, [stuck_duty], maintenance: Never;

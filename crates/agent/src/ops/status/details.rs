@@ -1,11 +1,13 @@
 //! One line about each check, service, file and duty of this host, for `info` and for `status NODE`.
 
+use crate::config::entry::check::{CheckRule, Method};
 use crate::features::duties::LeaseState;
 use crate::features::files::{FileState, summary};
 use crate::features::health::{CheckOutcome, CheckResult};
 use crate::ops::View;
 use crate::text::escape;
 use crate::text::time::time_text;
+use villein_core::gotext::duration;
 use villein_sorted::internal::SortedMap;
 
 /// Lines by the name or path of what they describe.
@@ -27,6 +29,33 @@ pub(crate) fn checks(view: View<'_>) -> Lines {
 
 pub(crate) fn services(view: View<'_>) -> Lines {
     view.features.health.report().services().map(of_check).collect()
+}
+
+/// How each instance is checked.
+pub(crate) fn service_checks(view: View<'_>) -> Lines {
+    let mut lines = Lines::new();
+    for (label, rule) in view.features.health.report().service_rules() {
+        let line = lines.entry(label.to_owned()).or_default();
+        let gap = if line.is_empty() { "" } else { "; " };
+        line.extend([gap, &of_rule(rule)]);
+    }
+    lines
+}
+
+/// The kind, port and interval of a check. Its command, host, path and headers may hold secrets, and every reader sees this.
+fn of_rule(rule: &CheckRule) -> String {
+    let every = duration(rule.every);
+    let (kind, port) = match &rule.method {
+        Method::Nothing => return "no check".to_owned(),
+        Method::Reported(_) => return "reported by a client".to_owned(),
+        Method::Command(_) => return format!("command, every {every}"),
+        Method::Http(url, _) => (if url.is_tls { "HTTPS" } else { "HTTP" }, url.port),
+        Method::Grpc(url) => ("gRPC", url.port),
+        Method::Tcp(url) => ("TCP", url.port),
+        Method::Accepts(port) => ("TCP", *port),
+        Method::Listens(port) => ("listener", *port),
+    };
+    format!("{kind} on port {port}, every {every}")
 }
 
 fn of_check((name, CheckResult { at, outcome }): (&str, &CheckResult)) -> (String, String) {

@@ -8,7 +8,7 @@ use crate::cx::Cx;
 use crate::limits::{HISTORY, HISTORY_MERGE, HISTORY_TOGETHER, PROBLEM_NAMES, WHY_DAY};
 use crate::model::moment::Moment;
 use crate::model::out_of_service::{OutOfService, Reason};
-use crate::model::service::{State, changes};
+use crate::model::service::{Health, Instance, State, changes};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -38,6 +38,16 @@ pub(crate) struct Change {
     pub(crate) at: Moment,
     pub(crate) name: Text,
     pub(crate) what: ChangeKind,
+    pub(crate) before: Before,
+}
+
+/// What a change has replaced. The history file does not store it.
+#[derive(Clone, Debug)]
+pub(crate) enum Before {
+    Unknown,
+    Host(Health),
+    /// The states of the changed instances; `None` for a new one.
+    Instances(Vec<(String, Option<State>)>),
 }
 
 /// A snapshot of the changes that affect instances, by host. The newest of each host come first.
@@ -54,9 +64,9 @@ impl InstanceChanges {
         self.0.get(host)?.iter().find(affects).map(|change| change.at)
     }
 
-    /// The number of changes that [`last`](InstanceChanges::last) may look at for this host.
-    pub(crate) fn count(&self, host: &Text) -> usize {
-        self.0.get(host).map_or(0, Vec::len)
+    /// The changes of a host and of its instances.
+    pub(crate) fn of(&self, host: &Text) -> &[Arc<Change>] {
+        self.0.get(host).map_or(&[], Vec::as_slice)
     }
 
     /// Bytes that it takes, roughly.
@@ -89,7 +99,8 @@ impl ChangeKind {
         let (was, its) = if is_plural { ("were", "their") } else { ("was", "its") };
         match self {
             ChangeKind::Started => "started its agent".to_owned(),
-            ChangeKind::Restarted => "restarted".to_owned(),
+            ChangeKind::Restarted if is_plural => "restarted their agents".to_owned(),
+            ChangeKind::Restarted => "restarted its agent".to_owned(),
             ChangeKind::Joined => "joined".to_owned(),
             ChangeKind::ShutDown => format!("{was} shut down"),
             ChangeKind::Left => "left".to_owned(),
@@ -123,34 +134,50 @@ impl ChangeKind {
 impl History {
     /// Records the start of this agent.
     pub(crate) fn on_started(&mut self, name: &[u8], now: Instant) {
-        self.add(name, ChangeKind::Started, now);
+        self.add(name, ChangeKind::Started, Before::Unknown, now);
     }
 
     pub(crate) fn on_restarted(&mut self, name: &[u8], now: Instant) {
-        self.add(name, ChangeKind::Restarted, now);
+        self.add(name, ChangeKind::Restarted, Before::Unknown, now);
     }
 
     /// Records the new states of instances. Those that come or go with their host have its entry.
     pub(crate) fn on_change(&mut self, change: &changes::Change<'_>, now: Instant) {
         let Some((before, after)) = change.before.zip(change.now) else { return };
-        let changed =
-            change.changed.iter().filter(|(old, new)| old.is_none_or(|old| old.state() != new.state()));
-        let mut states: Vec<_> = changed.map(|(_, new)| (new.label(), Some(new.state()))).collect();
+        let mut states = Vec::new();
+        let mut replaced = Vec::new();
+        for (old, new) in &change.changed {
+            let old_state = old.map(Instance::state);
+            if old_state != Some(new.state()) {
+                states.push((new.label(), Some(new.state())));
+                replaced.push((new.label(), old_state));
+            }
+        }
+
         let has_moved = |id| change.changed.iter().any(|(_, new)| new.id() == id);
-        states
-            .extend(change.removed.iter().filter(|old| !has_moved(old.id())).map(|old| (old.label(), None)));
+        for old in change.removed.iter().filter(|old| !has_moved(old.id())) {
+            states.push((old.label(), None));
+            replaced.push((old.label(), Some(old.state())));
+        }
+
         if before.tag() != after.tag() && !change.is_of_host() {
             self.explained.insert(change.name.clone());
         }
-        self.on_instances(change.name, states, now);
+        self.on_instances(change.name, states, replaced, now);
     }
 
     /// The changes of one deployment share an entry, so that they do not push everything else out.
-    fn on_instances(&mut self, name: &[u8], mut changes: Vec<(String, Option<State>)>, now: Instant) {
+    fn on_instances(
+        &mut self,
+        name: &[u8],
+        mut changes: Vec<(String, Option<State>)>,
+        mut replaced: Vec<(String, Option<State>)>,
+        now: Instant,
+    ) {
         if changes.is_empty() {
             return;
         }
-        if let Some(Change { at, name: host, what: ChangeKind::Services(earlier) }) =
+        if let Some(Change { at, name: host, what: ChangeKind::Services(earlier), before }) =
             self.changes.back_mut().map(Arc::make_mut)
             && **host == *name
             && at.age(now) < HISTORY_MERGE
@@ -159,17 +186,21 @@ impl History {
             earlier.retain(|(label, state)| *state != Some(State::Unknown) || !is_repeated(label));
             if !earlier.iter().any(|(label, _)| is_repeated(label)) {
                 earlier.append(&mut changes);
+                // Readers take the first state of each label.
+                if let Before::Instances(states) = before {
+                    states.append(&mut replaced);
+                }
                 self.revision += 1;
                 return;
             }
         }
-        self.add(name, ChangeKind::Services(changes), now);
+        self.add(name, ChangeKind::Services(changes), Before::Instances(replaced), now);
     }
 
-    fn add(&mut self, name: &[u8], what: ChangeKind, now: Instant) {
+    fn add(&mut self, name: &[u8], what: ChangeKind, before: Before, now: Instant) {
         // A start alone is not worth a write.
         self.revision += u64::from(what != ChangeKind::Started);
-        self.changes.push_back(Arc::new(Change { at: now.into(), name: name.into(), what }));
+        self.changes.push_back(Arc::new(Change { at: now.into(), name: name.into(), what, before }));
         self.changes.drain(..self.changes.len().saturating_sub(HISTORY));
     }
 
@@ -178,7 +209,7 @@ impl History {
         for (at, name, what) in changes.take(HISTORY - self.changes.len()) {
             // The time of day may have been adjusted between the runs.
             let at = self.changes.front().map_or(at, |next| at.min(next.at));
-            self.changes.push_front(Arc::new(Change { at, name, what }));
+            self.changes.push_front(Arc::new(Change { at, name, what, before: Before::Unknown }));
         }
     }
 
@@ -194,8 +225,14 @@ impl History {
             }
             Event::Members { kind, members } => {
                 for member in members {
+                    let before = match kind {
+                        MemberEventKind::Join | MemberEventKind::Reap => Before::Unknown,
+                        _ => {
+                            Before::Host(self.out.get(&member.name).map_or(Health::Healthy, health_while_out))
+                        }
+                    };
                     if let Some(what) = self.change(*kind, member, cx) {
-                        self.add(&member.name, what, cx.clock.now);
+                        self.add(&member.name, what, before, cx.clock.now);
                     }
                 }
             }
@@ -238,6 +275,12 @@ impl History {
         self.changes.iter().rev().take_while(move |change| change.at.age(now) < WHY_DAY)
     }
 
+    /// The beginning of the period that [`recent`](History::recent) covers.
+    pub(crate) fn began(&self, now: Instant) -> Moment {
+        let oldest = self.changes.front().map_or(now.into(), |change| change.at);
+        oldest.max(Moment::before(now, WHY_DAY))
+    }
+
     /// For how long this agent has run, if its start is still in the history.
     pub(crate) fn uptime(&self, now: Instant) -> Option<Duration> {
         self.recent(now).find(|change| change.what == ChangeKind::Started).map(|start| start.at.age(now))
@@ -255,6 +298,11 @@ impl History {
     }
 }
 
+/// The health of a live host that has this value in its out-of-service tag.
+pub(super) fn health_while_out(why: &Text) -> Health {
+    if OutOfService::parse(why).is_drained() { Health::Drained } else { Health::Out }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -265,7 +313,7 @@ mod tests {
         for (label, state) in
             [("a", State::Unknown), ("b", State::Well), ("a", State::Well), ("a", State::Ill)]
         {
-            history.on_instances(b"host", vec![(label.to_owned(), Some(state))], now);
+            history.on_instances(b"host", vec![(label.to_owned(), Some(state))], Vec::new(), now);
             now = now + Duration::from_secs(1);
         }
         let entry = |all: &[(&str, State)]| {

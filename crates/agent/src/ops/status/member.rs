@@ -71,6 +71,7 @@ pub(super) fn describe(
     let lists = [
         ("About", about(member, known, view, cx)),
         (title::SERVICES, services(member, &checks, cx)),
+        details(title::SERVICE_CHECKS),
         details(title::CHECKS),
         details(title::FILES),
         details(title::DUTIES),

@@ -44,6 +44,7 @@ mod routes;
 pub(crate) mod services;
 mod sites;
 mod store;
+pub(crate) mod timeline;
 mod tls;
 mod unknown_services;
 mod voters;
@@ -98,6 +99,7 @@ pub mod title {
     pub const NOTES: &str = "Notes";
     /// Services with their health.
     pub const SERVICES: &str = "Services";
+    pub(crate) const SERVICE_CHECKS: &str = "Service checks";
     pub(crate) const FILES: &str = "Files";
     pub(crate) const DUTIES: &str = "Duties";
 }
@@ -221,6 +223,11 @@ impl StatusCollector {
 
     pub(crate) fn is_collecting(&self) -> bool {
         self.round.is_some()
+    }
+
+    /// The hosts that run each release, by the answers of the last round.
+    pub(crate) fn releases(&self, cx: &Cx<'_>) -> SortedMap<&str, Vec<Text>> {
+        report::releases(self.gathered.as_ref(), cx)
     }
 
     /// The problems, with the answers of the last round.

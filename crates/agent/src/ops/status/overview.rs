@@ -320,13 +320,7 @@ fn not_asked(hosts: &[MemberHead<'_>], gathered: &Gathered, cx: &Cx<'_>) -> Vec<
 
 /// The releases of the agents, if they differ.
 fn releases(gathered: &Gathered, cx: &Cx<'_>) -> Vec<StatusItem> {
-    let mut releases: SortedMap<&str, Vec<Text>> =
-        [(env!("CARGO_PKG_VERSION"), vec![cx.node.name().into()])].into();
-    for (name, report) in
-        gathered.reports.iter().filter_map(|(name, report)| Some((name, report.as_ref().ok()?)))
-    {
-        releases.entry(&report.version).or_default().push(name.clone());
-    }
+    let releases = super::report::releases(Some(gathered), cx);
     let differ = releases.len() > 1;
     releases
         .into_iter()

@@ -43,6 +43,7 @@ impl HostReport {
             for (title, lines) in [
                 (title::CHECKS, details::checks(view)),
                 (title::SERVICES, details::services(view)),
+                (title::SERVICE_CHECKS, details::service_checks(view)),
                 (title::FILES, details::files(view)),
                 (title::DUTIES, details::duties(view)),
             ] {
@@ -124,6 +125,18 @@ pub(crate) struct Gathered {
     pub(super) outages: ReportedOutages,
     /// What the question to the store's leader has shown.
     pub(super) voters: Option<Box<Voters>>,
+}
+
+/// This host and those that have answered, by their releases.
+pub(super) fn releases<'a>(gathered: Option<&'a Gathered>, cx: &Cx<'_>) -> SortedMap<&'a str, Vec<Text>> {
+    let mut releases: SortedMap<&str, Vec<Text>> =
+        [(env!("CARGO_PKG_VERSION"), vec![cx.node.name().into()])].into();
+    for (name, report) in gathered.into_iter().flat_map(|gathered| &gathered.reports) {
+        if let Ok(report) = report {
+            releases.entry(&report.version).or_default().push(name.clone());
+        }
+    }
+    releases
 }
 
 /// Decodes the answers in slices, so that those of a large cluster delay no other input.

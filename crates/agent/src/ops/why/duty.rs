@@ -9,7 +9,7 @@ use villein_rpc::response::{Account, Finding, Trace};
 use villein_sorted::internal::StableSort;
 
 /// The history of a duty, oldest first; empty if no duty of this name has had a leader.
-pub(super) fn traces(name: &Text, table: &Table, cx: &Cx<'_>) -> Vec<Trace> {
+pub(crate) fn traces(name: &Text, table: &Table, cx: &Cx<'_>) -> Vec<Trace> {
     let mut traces = Vec::new();
     for slot in table.slots().filter(|slot| slot[0].id.duty == *name) {
         let mut lines = vec![(slot[0].began, "started", format!("started on {}", slot[0].node))];

@@ -9,6 +9,7 @@ mod duty;
 pub(crate) mod journal;
 mod service;
 
+pub(crate) use self::duty::traces as duty_traces;
 pub use self::service::service_problems;
 
 use self::journal::{Outlier, Trace};

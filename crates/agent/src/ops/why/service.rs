@@ -48,7 +48,7 @@ pub(super) fn changes(service: &[u8], history: &History, services: &Services, cl
     let mut hosts: SortedSet<&Text> = services.providers_of(service).map(|host| &host.member.name).collect();
     let mut traces = Vec::new();
 
-    for Change { at, name: host, what } in history.recent(clock.now) {
+    for Change { at, name: host, what, .. } in history.recent(clock.now) {
         let trace = |kind: &str, what: &ChangeKind| Trace {
             at: clock.unix_seconds.saturating_sub_unsigned(at.age(clock.now).as_secs()),
             offset: clock.offset_seconds,

@@ -11,9 +11,11 @@ use crate::api::listing::by_service::ByService;
 use crate::api::listing::{Frame, Step};
 use crate::cx::Cx;
 use crate::io::Clock;
+use crate::model::moment::Moment;
 use crate::model::service::{Health, Instance, Provider, Services};
 use crate::ops::View;
 use crate::ops::status::history::InstanceChanges;
+use crate::ops::status::timeline;
 use crate::render::instances::{self, Reasons};
 use crate::text::gojson::text;
 use crate::text::time::time;
@@ -32,6 +34,7 @@ pub(crate) struct Selection {
     /// Empty for all hosts.
     hosts: SortedSet<Text>,
     is_brief: bool,
+    has_history: bool,
     pub(in crate::api::http) wants_reasons: bool,
 }
 
@@ -41,6 +44,8 @@ pub(super) struct Instances {
     selection: Selection,
     sorted: ByService,
     changes: InstanceChanges,
+    /// The beginning of the time that `changes` covers.
+    began: Moment,
     reasons: Reasons,
     clock: Clock,
 }
@@ -67,6 +72,7 @@ impl Selection {
             state: request.parameter("state").map(state).transpose()?,
             hosts: request.parameters("host").cloned().collect(),
             is_brief,
+            has_history: request.flag("history", false)?,
             wants_reasons,
         })
     }
@@ -98,6 +104,7 @@ impl Selection {
             selection: self.clone(),
             sorted: ByService::new(self.providers(cx.services)),
             changes: view.history.instance_changes(cx.clock.now),
+            began: view.history.began(cx.clock.now),
             reasons: status.map(|status| Reasons::new(&status.faults)).unwrap_or_default(),
             clock: cx.clock,
         }))
@@ -130,13 +137,22 @@ impl Instances {
             let one = self.sorted.get(unit);
             let host = &one.host().name;
             step.spend(1);
-            step.scan(self.changes.count(host));
+            let changes = self.changes.of(host);
+            step.scan(changes.len());
 
             let mut object =
                 if self.selection.is_brief { brief(one) } else { instances::json(one, &self.reasons) };
-            let age = self.changes.last(host, &one.label()).map(|at| at.age(self.clock.now));
-            object["changed"] =
-                age.map(|age| time(self.clock.unix_seconds.saturating_sub_unsigned(age.as_secs()))).into();
+            object["changed"] = self.changes.last(host, &one.label()).map(|at| time_of(at, self.clock)).into();
+            if self.selection.has_history {
+                let host_health = Health::of_host(one.host().status, &one.host().tags);
+                let periods = timeline::periods(changes, self.began, &one.label(), host_health, one.state());
+                step.spend(periods.len());
+
+                let period = |period: &timeline::Period| {
+                    json!({"since": time_of(period.since, self.clock), "health": period.health.map(Health::word)})
+                };
+                object["history"] = periods.iter().map(period).collect();
+            }
             step.element(&object);
         })
     }
@@ -144,6 +160,10 @@ impl Instances {
     pub(super) fn weight(&self) -> usize {
         self.sorted.weight() + self.changes.weight()
     }
+}
+
+fn time_of(moment: Moment, clock: Clock) -> String {
+    time(clock.unix_seconds.saturating_sub_unsigned(moment.age(clock.now).as_secs()))
 }
 
 /// What identifies an instance, and its state. Tags are most of a full list, in bytes and in time.

@@ -16,10 +16,13 @@ const cluster = {
   clockOffset: 0,     // of the browser against the agent, in milliseconds
   duties: { duties: [], voters: [] },
   voters: null,
+  releases: new Map(), // by host
+  duty: null,         // the hosts and moves of the duty that is being viewed
+  description: null,  // of the problem's code that is being viewed
   hostStatus: null,   // of the host that is being viewed
   shown: [],          // the visible rows of the table of instances
-  details: new Map(), // their own tags and why they are not serving, by the `key` of each instance
-  checks: new Map(),  // their check results, likewise
+  details: new Map(), // their own tags, last day and why they are not serving, by the `key` of each instance
+  checks: new Map(),  // the settings and results of their checks, likewise
   info: null,
 };
 
@@ -95,6 +98,11 @@ async function loadDuties() {
   if (!duties.error) cluster.duties = duties;
 }
 
+async function loadReleases() {
+  const { releases } = await getJson("/v1/releases");
+  if (releases) cluster.releases = new Map(Object.entries(releases).flatMap(([release, hosts]) => hosts.map((host) => [host, release])));
+}
+
 const getHostStatus = (name) => getJson(`/v1/status?node=${encodeURIComponent(name)}`);
 
 function wantDetails(shown) {
@@ -113,8 +121,11 @@ async function loadDetails() {
   const [details, waiting] = [new Map(), hostsOf(shown)];
   while (waiting.length) {
     const query = waiting.splice(0, DETAILS_PER_REQUEST).map((name) => `&host=${encodeURIComponent(name)}`).join("");
-    const { services = [] } = await getJson(`/v1/services${service && "/"}${encodeURIComponent(service)}?reasons=${reasons}${query}`);
-    for (const instance of services) details.set(keyOf(instance), { state: instance.state, why: instance.why, tags: ownTags(instance) });
+    const { services = [] } = await getJson(`/v1/services${service && "/"}${encodeURIComponent(service)}?history=true&reasons=${reasons}${query}`);
+    for (const instance of services) {
+      const { state, why, history } = instance;
+      details.set(keyOf(instance), { state, why, history, tags: ownTags(instance) });
+    }
   }
   cluster.details = details;
   redrawSoon();
@@ -136,7 +147,11 @@ function ownTags({ host, tags }) {
 function noteChecks(instances, { lists }) {
   // The address and the state, which have their own columns, come before the semicolon.
   const results = new Map(lists?.services?.map(({ name, text }) => [name, text.replace(/^[^;]*(; (its )?|$)/, "")]));
-  for (const instance of instances) cluster.checks.set(instance.key, { state: instance.state, result: results.get(labelOf(instance)) });
+  const settings = new Map(lists?.service_checks?.map(({ name, text }) => [name, text]));
+  for (const instance of instances) {
+    const label = labelOf(instance);
+    cluster.checks.set(instance.key, { state: instance.state, result: results.get(label), settings: settings.get(label) });
+  }
 }
 
 // ---- Statuses ----

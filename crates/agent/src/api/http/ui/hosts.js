@@ -3,6 +3,7 @@
 const HOSTS_SHOWN = 25;
 const GONE_SHOWN = 3;      // failed or left hosts in the unfiltered table; a scaling group leaves hundreds behind
 const SERVICES_SHOWN = 6;  // those with problems first
+const DUTIES_SHOWN = 4;    // those that the host leads first
 const TAGS_SHOWN = 6;      // the view of a host has all of them, in full
 const TAG_CHARS_MAX = 40;
 
@@ -29,7 +30,7 @@ function matches(host) {
   if (!FILTERS[view.state][1](host)) return false;
   if (!view.words.length) return true;
   const [tags, instances] = [host.tags.map((tag) => tag.toLowerCase()), instanceText(host.name)];
-  const text = [host.name, host.address, host.reason ?? "", ...tags].join(" ").toLowerCase();
+  const text = [host.name, host.address, host.reason ?? "", cluster.releases.get(host.name) ?? "", ...tags].join(" ").toLowerCase();
   return view.words.every((word) =>
     (/.=./.test(word) ? tags.includes(word) || instances.includes(` ${word} `) : text.includes(word) || instances.includes(word)));
 }
@@ -71,13 +72,27 @@ function hostCells(host) {
   const services = [...groupBy(instancesOn(name), ({ service }) => service)].map(([service, instances]) =>
     ({ service, number: instances.length, look: isGone ? look("neutral", "Host failed") : groupLook(instances) }))
     .sort((a, b) => byTone(a, b) || compare(sortable(a.service), sortable(b.service)));
-  return { name, status, detail, address, tags, services, trip: name === cluster.self || isGone ? "" : milliseconds(host.trip) };
+  return {
+    name, status, detail, address, tags, services, duties: dutiesOn(name), release: cluster.releases.get(name),
+    trip: name === cluster.self || isGone ? "" : milliseconds(host.trip),
+  };
 }
 
-function hostRow({ folded, state, name, status, detail, address, tags, services, trip }) {
+/** The duties that a host leads, and then those for which it stands by. */
+function dutiesOn(host) {
+  const duties = cluster.duties.duties.filter(({ lock }) => !lock);
+  return [
+    ...duties.filter(({ holders }) => holders.some(({ node }) => node === host)).map(({ name }) => ({ duty: name, role: "leader" })),
+    ...duties.filter(({ waiting }) => waiting.includes(host)).map(({ name }) => ({ duty: name, role: "standby" })),
+  ];
+}
+
+function hostRow({ folded, state, name, status, detail, address, tags, services, duties, release, trip }) {
   if (folded) return wideItem($("hosts"), "more",
     button(`Show ${count(folded)} more ${state === "left" ? "hosts that left" : "failed hosts"}`, () => filter({ state })));
   const chips = [
+    ...duties.slice(0, DUTIES_SHOWN).map(({ duty, role }) => anchor(dutyUrl(duty), `chip duty ${role}`, untrusted(`${duty} ${role}`))),
+    duties.length > DUTIES_SHOWN && anchor(hostUrl(name), "chip duty", `+${duties.length - DUTIES_SHOWN} more`),
     ...services.slice(0, SERVICES_SHOWN).map(({ service, number, look: shown }) =>
       chip(serviceUrl(service), number > 1 ? `${service} ×${number}` : service, shown)),
     services.length > SERVICES_SHOWN && anchor(hostUrl(name), "chip neutral", `+${plural(services.length - SERVICES_SHOWN, "service")}`),
@@ -87,7 +102,8 @@ function hostRow({ folded, state, name, status, detail, address, tags, services,
   return row(
     ["name", hostLink(name), name === cluster.self && [" ", make("small", "", "this agent")]],
     ["", badge(status), detail && make("small", "", untrusted(truncate(detail, 80)))],
-    ["quiet small", untrusted(address)], ["", chips.length > 0 && make("span", "chips", chips)], ["end quiet small", trip]);
+    ["quiet small", untrusted(address)], ["", chips.length > 0 && make("span", "chips", chips)],
+    ["quiet small", release && untrusted(truncate(release, TAG_CHARS_MAX))], ["end quiet small", trip]);
 }
 
 function filter(change) {

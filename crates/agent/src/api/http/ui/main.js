@@ -1,7 +1,10 @@
 // The URL, the redraw, and the start.
 
-/** The host or service is in the fragment, and the search, filter and order in the query, so a link shows the same view. */
-const view = { host: "", service: "", serviceWords: [], health: "", words: [], state: "", sort: "state", isDescending: false };
+/** The host, service, duty or code is in the fragment, and the search, filter and order in the query, so a link shows the same view. */
+const view = {
+  host: "", service: "", duty: "", code: "", serviceWords: [], health: "", words: [], state: "", sort: "state", isDescending: false,
+};
+const VIEW_TITLES = { host: "Host", service: "Service", duty: "Duty", code: "Problem" };
 const wordsOf = (text) => text.toLowerCase().split(/\s+/).filter(Boolean);
 
 function readUrl() {
@@ -10,14 +13,13 @@ function readUrl() {
   $("words").value = query.get("q") ?? "";
   $("service-words").value = query.get("service") ?? "";
   $("instance-words").value = "";
-  const isService = location.hash.startsWith(SERVICE_PREFIX);
-  let name = location.hash.slice(isService ? SERVICE_PREFIX.length : 1);
+  const [kind, prefix] = Object.entries(PREFIXES).find(([, known]) => location.hash.startsWith(known)) ?? ["host", "#"];
+  let name = location.hash.slice(prefix.length);
   try {
     name = decodeURIComponent(name);
   } catch { /* A name with a bare % is taken literally. */ }
   Object.assign(view, {
-    host: isService ? "" : name,
-    service: isService ? name : "",
+    host: "", service: "", duty: "", code: "", [kind]: name,
     serviceWords: wordsOf($("service-words").value),
     health: Object.hasOwn(SERVICE_LOOKS, health) ? health : "",
     words: wordsOf($("words").value),
@@ -25,10 +27,12 @@ function readUrl() {
     sort: Object.keys(SORT_KEYS).find((known) => sort.endsWith(known)) ?? "state",
     isDescending: sort.startsWith("-"),
   });
-  Object.assign(cluster, { hostStatus: null, shown: [] });
+  Object.assign(cluster, { hostStatus: null, duty: null, description: null, shown: [] });
   $("instances").extra = 0;
   if (name) scrollTo(0, 0);
   refreshDetails();
+  refreshDuty();
+  refreshDescription();
   redrawSoon();
 }
 
@@ -70,15 +74,19 @@ function redrawSoon() {
 function redraw() {
   isRedrawPending = false;
   if (!cluster.hosts.size) return;
-  const isOverview = !view.host && !view.service;
-  const parts = { main: true, overview: isOverview, breadcrumb: !isOverview, host: view.host, service: !isOverview };
+  const kind = Object.keys(VIEW_TITLES).find((key) => view[key]);
+  const parts = {
+    main: true, overview: !kind, breadcrumb: kind, host: view.host, service: view.host || view.service, duty: view.duty, code: view.code,
+  };
   for (const [id, isShown] of Object.entries(parts)) $(id).hidden = !isShown;
-  write($("here"), visible(view.host ? `Host ${view.host}` : `Service ${view.service}`));
+  write($("here"), kind ? visible(`${VIEW_TITLES[kind]} ${view[kind]}`) : "");
   const services = assessServices();
   assessHosts(services);
   drawAgent();
   if (view.host) return drawHost();
   if (view.service) return drawService(services.get(view.service.toLowerCase()));
+  if (view.duty) return drawDuty();
+  if (view.code) return drawCode();
   drawStatus(cluster.status);
   drawServices(services);
   drawDuties();
@@ -90,7 +98,10 @@ function redraw() {
 
 const refreshStatus = poll(2, loadStatus, statusPause);
 const refreshDetails = poll(5, loadDetails);
+const refreshDuty = poll(5, loadDuty);
+const refreshDescription = poll(5, loadDescription);
 poll(5, loadDuties);
+poll(15, loadReleases);
 poll(5, loadVoters);
 poll(10, async () => {
   const info = await getJson("/v1/info");

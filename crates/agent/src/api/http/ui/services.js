@@ -10,6 +10,36 @@ function healthBar(tones) {
   return make("span", "bar", segments.map(([tone, number]) => Object.assign(make("span", tone), { style: `flex: ${number}` })));
 }
 
+const DAY_MS = 86_400_000;
+
+/** The keys are the values of `health` in an instance's history. */
+const PERIOD_LOOKS = {
+  healthy: look("healthy", "Healthy"),
+  unhealthy: look("critical", "Unhealthy"),
+  failed: look("critical", "Host failed"),
+  starting: look("neutral", "Starting"),
+  drained: look("neutral", "Drained"),
+  out: look("neutral", "Out of service"),
+  gone: look("blank", "Not listed"),
+};
+
+/** The last 24 hours as `[tone, minutes, title]`, from left to right. Whole minutes keep the elements stable. */
+function daySegments(history) {
+  const now = Date.now() - cluster.clockOffset;
+  const periods = [{ since: now - DAY_MS, health: null }, ...history]
+    .map(({ since, health }) => ({ start: Math.max(new Date(since), now - DAY_MS), health }));
+  return periods.map(({ start, health }, index) => {
+    const { tone, label } = PERIOD_LOOKS[health] ?? look("blank", "No data");
+    const minutes = Math.round(((periods[index + 1]?.start ?? now) - start) / 60_000);
+    return [tone, minutes, tone === "blank" ? label : `${label} from ${withMinute({ time: start }).time}`];
+  }).filter(([tone, minutes]) => minutes > 0 || tone !== "blank");
+}
+
+function dayBar(segments) {
+  const parts = segments.map(([tone, minutes, title]) => Object.assign(make("span", tone), { title, style: `flex: ${minutes}` }));
+  return Object.assign(make("span", "bar day", parts), { role: "img", ariaLabel: segments.map(([, , title]) => title).join(", ") });
+}
+
 /** Describes instances that are not healthy, as in "shop-1 on web3 unhealthy; 2 on web5 failed; 12 drained". */
 function describeNotServing(instances) {
   const groups = groupBy(instances, ({ state, look: { label } }) => (state === "failed" ? "failed" : label.toLowerCase()));
@@ -56,7 +86,7 @@ function drawService(service) {
   const { instances = [], healthy = 0, look: status } = service ?? {};
   const unknown = catalog.isLoaded ? `No host offers the service ${view.service}.` : catalog.error || "Loading…";
   drawHeadline(service ? `${view.service}: ${count(healthy)}/${count(instances.length)} healthy` : unknown, status?.tone ?? "neutral");
-  drawProblems(problemsOf(SERVICE_KINDS, view.service));
+  drawProblems(problemsOf(SERVICE_KINDS, view.service).map(withoutCause));
   const hosts = new Set(instances.map(({ host }) => host)).size;
   const sortName = (instance) => instance.sortName ??= sortable(`${instance.host} ${instance.id}`);
   instances.sort((a, b) => byTone(a, b) || compare(sortName(a), sortName(b)));
@@ -85,7 +115,11 @@ function drawInstances(all, limit, where = "") {
     // The result of a failing check repeats the reason, and so does the status "Drained".
     const isRepeated = (result && instance.state === "ill") || why === "drained";
     const tags = tagsOf(instance)?.filter((tag) => !shared.includes(tag)) ?? [];
-    return { ...instance, isOfHost: Boolean(view.host), tags, why: isRepeated ? "" : why, result, age: ago(instance.changed) };
+    const history = cluster.details.get(instance.key)?.history;
+    return {
+      ...instance, isOfHost: Boolean(view.host), tags, why: isRepeated ? "" : why, result, age: ago(instance.changed),
+      settings: cluster.checks.get(instance.key)?.settings, segments: history && daySegments(history),
+    };
   };
   fillList($("instances"), instances, instanceRow, { limit, prepare, empty: all.length ? "No instance matches the search." : "No instances." });
   $("shared-tags").hidden = !shared.length;
@@ -93,13 +127,14 @@ function drawInstances(all, limit, where = "") {
     [make("b", "", "Tags of all rows above "), make("span", "chips", shared.map((tag) => make("span", "chip tag", untrusted(tag))))]);
 }
 
-function instanceRow({ service, id, host, isOfHost, look: status, address, port, tags, why, result, age }) {
+function instanceRow({ service, id, host, isOfHost, look: status, address, port, tags, why, settings, result, age, segments }) {
   return row(
     ["name", isOfHost ? anchor(serviceUrl(service), "", untrusted(service)) : hostLink(host), id !== service && make("p", "id", untrusted(id))],
     ["", badge(status)],
     ["quiet", untrusted(addressOf({ address, port })), tags.length > 0 && make("small", "", untrusted(tags.join(" ")))],
-    ["", why && make("p", "quiet", untrusted(capitalize(localTimes(why)))), result && make("p", "output", untrusted(localTimes(result)))],
-    ["end quiet", age]);
+    ["", settings && make("p", "check", untrusted(settings.replace(/^(?!gRPC)./, (first) => first.toUpperCase()))),
+      why && make("p", "quiet", untrusted(capitalize(localTimes(why)))), result && make("p", "output", untrusted(localTimes(result)))],
+    ["end quiet", segments && dayBar(segments), age && make("small", "", `changed ${age}`)]);
 }
 
 function filterServices(change) {
