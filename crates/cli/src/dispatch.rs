@@ -10,6 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::model::join_token::JoinToken;
+use villein_agent::internal::model::problem;
 use villein_agent::internal::model::service::ServiceName;
 
 use clap::{Arg, Command};
@@ -40,6 +41,8 @@ enum Plan<'a> {
     Unknown(Option<&'a OsString>),
     /// Show the help of this command.
     Help(&'a str),
+    /// Explain this word, which may be an alias or the code of a problem.
+    Explain(&'a str),
     /// Report that there are flags before this command.
     Misplaced(&'a str),
     /// Run this command with the arguments after its name.
@@ -133,7 +136,9 @@ fn plan_help(topic: Option<&OsString>, persona: Persona) -> Plan<'_> {
     }
     match topic {
         _ if persona == Persona::Serf => Plan::List(NO_COMMAND),
-        Some(word) if word != "help" && !word.as_bytes().starts_with(b"-") => Plan::Unknown(topic),
+        Some(word) if word != "help" && !word.as_bytes().starts_with(b"-") => {
+            word.to_str().map_or(Plan::Unknown(topic), Plan::Explain)
+        }
         _ => Plan::List(0),
     }
 }
@@ -186,13 +191,8 @@ impl Shell {
                 print_requested(&text)
             }
             Plan::List(status) => overview::print(name, &mut io::stderr()).map(|()| status),
-            Plan::Unknown(word) => {
-                warn(&format!(
-                    "{}\nRun '{name} help' to list the commands.",
-                    unknown(word, Persona::Villein)
-                ));
-                Ok(NO_COMMAND)
-            }
+            Plan::Unknown(word) => Ok(self.refuse(&unknown(word, Persona::Villein))),
+            Plan::Explain(word) => self.explain(word),
             Plan::Help(command) => print_requested(format!("{}\n", self.help(command)).as_bytes()),
             Plan::Misplaced(command) => {
                 warn(&format!("Flags must follow the command. {}", self.help_pointer(command)));
@@ -200,6 +200,28 @@ impl Shell {
             }
             Plan::Run(command, words) => self.execute(command, words),
         }
+    }
+
+    fn refuse(&self, message: &str) -> u8 {
+        warn(&format!("{message}\nRun '{} help' to list the commands.", self.name));
+        NO_COMMAND
+    }
+
+    /// Serves `help WORD` for a word that is no command.
+    fn explain(&self, word: &str) -> io::Result<u8> {
+        if let Some(meant @ [command, ..]) = habits::commands::alias(word, Persona::Villein) {
+            let text = format!("'{word}' is an alias of '{}'.\n\n{}\n", meant.join(" "), self.help(command));
+            return print_requested(text.as_bytes());
+        }
+        if let Some(description) = problem::describe(word) {
+            return print_requested(help::of_problem(&description).as_bytes());
+        }
+
+        let is_command = habits::misspelling_of(word, &args::NAMES).is_some();
+        Ok(match habits::misspelling_of(word, &problem::codes()).filter(|_| !is_command) {
+            Some(meant) => self.refuse(&format!("unknown problem code; did you mean {meant}?")),
+            None => self.refuse(&unknown(Some(&word.into()), Persona::Villein)),
+        })
     }
 
     fn run_as_serf(&self, words: &[OsString]) -> io::Result<u8> {
@@ -210,6 +232,7 @@ impl Shell {
                 warn(&unknown(word, Persona::Serf));
                 self.list(&mut io::stderr()).map(|()| NO_COMMAND)
             }
+            Plan::Explain(_) => unreachable!("Serf's help has no topics"),
             // The reference program has no help for `version`, and prints an empty line.
             Plan::Help("version") => writeln!(io::stderr()).map(|()| 0),
             Plan::Help(command) => writeln!(io::stderr(), "{}", self.help(command)).map(|()| 0),

@@ -7,6 +7,7 @@ use clap::builder::Str;
 use clap::{Arg, Command};
 use villein_agent::config::Setting;
 use villein_agent::internal::config::raw::all_settings;
+use villein_agent::internal::model::problem::Description;
 
 /// Longest line, in characters.
 const WIDTH: usize = 80;
@@ -304,6 +305,41 @@ pub(crate) fn of(command: &Command, program: &str) -> String {
         text = format!("{text}\n{notes}\n");
     }
     text.trim_end().to_owned()
+}
+
+/// The text of `help CODE`.
+pub(crate) fn of_problem(problem: &Description) -> String {
+    let mut lines =
+        vec![format!("Problem {} ({})", problem.code, problem.severities.join(" or ")), String::new()];
+    lines.extend(indented("  ", &problem.meaning));
+
+    if !problem.causes.is_empty() {
+        lines.push("\nPossible causes:".to_owned());
+        lines.extend(indented("  ", &problem.causes.join(", ")));
+    }
+    match &problem.remedies[..] {
+        [] => {}
+        [only] => {
+            lines.push("\nRemedy:".to_owned());
+            lines.extend(indented("  ", only));
+        }
+        several => {
+            lines.push("\nRemedy, depending on the case:".to_owned());
+            lines.extend(several.iter().flat_map(|remedy| indented("  - ", remedy)));
+        }
+    }
+
+    lines.push("\n'villein doctor' gives the remedy for your cluster's present problems.".to_owned());
+    lines.push(format!("The manual is in {MANUAL}.\n"));
+    lines.join("\n")
+}
+
+/// Wraps a paragraph whose first line begins with `prefix`. It gets the quotes of all other help texts.
+fn indented(prefix: &str, paragraph: &str) -> Vec<String> {
+    let padding = " ".repeat(prefix.len());
+    let prefixes = std::iter::once(prefix).chain(std::iter::repeat(padding.as_str()));
+    let lines = wrapped(&paragraph.replace('`', "'"), WIDTH - prefix.len());
+    prefixes.zip(lines).map(|(prefix, line)| format!("{prefix}{line}")).collect()
 }
 
 fn group(flag: &Arg) -> &str {

@@ -30,7 +30,7 @@ pub(crate) fn print(name: &str, out: &mut impl Write) -> io::Result<()> {
         out,
         "\nBegin with '{name} status'. For a new cluster, start the agent on each host,\n\
          run '{name} init' on one, and '{name} join -token-file=-' on the others.\n\
-         '{name} COMMAND -help' describes a command.\n\
+         '{name} help COMMAND' describes a command, and '{name} help CODE' a problem.\n\
          The manual is in {MANUAL}; see also 'man villein'."
     )
 }

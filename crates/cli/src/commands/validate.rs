@@ -23,6 +23,9 @@ use super::{Failure, Outcome};
 use crate::args::ValidateArgs;
 use crate::terminal::Terminal;
 
+const NO_PATH: &str = "At least one file or directory must be specified.
+Only on a terminal does it default to /etc/villein: in a pipe or a script, name that directory.";
+
 /// One file with its diagnostics, or a path that could not be read.
 #[derive(Default)]
 struct Source {
@@ -51,7 +54,7 @@ fn check(args: &ValidateArgs, lists_passed: bool, out: &mut impl Write) -> Outco
     let given = |path: &&PathBuf| !path.as_os_str().is_empty();
     let paths: Vec<&PathBuf> = args.paths.iter().filter(given).collect();
     if paths.is_empty() {
-        return Err(Failure::Misuse(Some("At least one file or directory must be specified.")));
+        return Err(Failure::Misuse(Some(NO_PATH)));
     }
     let mut sources = Vec::new();
     for path in paths {

@@ -67,6 +67,16 @@ const SERVICE_ACTIONS: &[(&str, &str)] = &[
     ("deregister remove rm delete", "To remove an instance, run 'villein deregister ID'."),
 ];
 
+/// The command line that a single word stands for.
+pub(crate) fn alias(word: &str, persona: Persona) -> Option<&'static [&'static str]> {
+    match word {
+        "undrain" | "uncordon" => Some(&["drain", "-off"]),
+        "unregister" => Some(&["deregister"]),
+        "logs" if persona == Persona::Villein => Some(&["monitor"]),
+        _ => None,
+    }
+}
+
 /// Replaces an alias at the start of a command line.
 pub(crate) fn expand(words: &[OsString], persona: Persona) -> Vec<OsString> {
     let word = |at: usize| words.get(at).and_then(|word| word.to_str()).unwrap_or_default();
@@ -74,15 +84,12 @@ pub(crate) fn expand(words: &[OsString], persona: Persona) -> Vec<OsString> {
     let names_instance =
         || words.iter().any(|word| matches!(parts(word.as_bytes()), Some((b"name" | b"id", _))));
     let (replaced, ours): (usize, &[&str]) = match (word(0), word(1)) {
-        ("undrain" | "uncordon", _) => (1, &["drain", "-off"]),
-        ("unregister", _) => (1, &["deregister"]),
         ("catalog", "services") => (1, &[]),
         ("services", "register" | "deregister") if names_instance() => (1, &[]),
         // `monitor` always follows the log.
         ("logs", "-f" | "-follow" | "--follow") if persona == Persona::Villein => (2, &["monitor"]),
-        ("logs", _) if persona == Persona::Villein => (1, &["monitor"]),
         ("keys", _) if persona == Persona::Villein => return expand_rotate(words),
-        _ => (0, &[]),
+        (first, _) => alias(first, persona).map_or((0, &[]), |meant| (1, meant)),
     };
     ours.iter().map(OsString::from).chain(words[replaced..].iter().cloned()).collect()
 }

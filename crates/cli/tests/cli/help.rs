@@ -18,6 +18,10 @@ fn requested_help_goes_to_stdout_and_names_the_manual() {
         ("villein --help", "Check the cluster:"),
         ("villein agent --help", "\"duties\": [{"),
         ("villein help lock", "0 3 * * *"),
+        ("villein help undrain", "'undrain' is an alias of 'drain -off'.\n\nUsage: villein drain"),
+        ("villein help logs", "Usage: villein monitor"),
+        ("villein help host-failed", "Problem host-failed (critical"),
+        ("villein help duty-no-standby", "Possible causes:\n  quorum-lost"),
         ("villein notify-test -h", "man villein-notify-test"),
         ("villein version -h", "Usage: villein version"),
     ] {
@@ -42,6 +46,7 @@ fn wrong_flag_gives_a_short_error_on_stderr() {
         ("villein status -v", 2),
         ("villein drian -v", 127),
         ("villein help drian", 127),
+        ("villein help host-faild", 127),
     ] {
         let printed = typed(line);
         assert_eq!((printed.status, &*printed.stdout), (Some(status), ""), "{line}");

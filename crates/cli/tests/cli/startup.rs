@@ -271,5 +271,8 @@ fn validate_reports_file_line_and_key() {
     assert_eq!(validate(&["empty", "good.json"]).0, Some(0));
     let (status, text) = validate(&[]);
     assert_eq!(status, Some(1));
-    assert!(text.starts_with("At least one file or directory must be specified.\n\nUsage: "), "{text}");
+    assert!(
+        text.starts_with("At least one file or directory must be specified.\n") && text.contains("in a pipe"),
+        "{text}"
+    );
 }

@@ -160,7 +160,9 @@ fn remind(args: &DrainArgs, order: &Order) -> Reminder {
         let lines: String = blockers.take(REMINDER_LINES).map(line).collect();
         (!lines.is_empty()).then(|| format!("Waiting for:{lines}"))
     };
-    Reminder::new(describe)
+
+    // A deployment that ends its drain waits for a broken release until the timeout, and its log must say so.
+    if order.off { Reminder::also_in_pipe(describe) } else { Reminder::new(describe) }
 }
 
 /// An indented line that continues a message.

@@ -1,13 +1,16 @@
 //! A drain, as services and DNS on another host show it.
 
 use crate::support::host::{Host, succeeds, villein};
-use crate::support::{PATIENCE, Runtime, first, received};
+use crate::support::{PATIENCE, Program, Runtime, Spawned, first, received, wait_until};
 use serde_json::json;
+use std::fs;
 use std::net::{Ipv4Addr, UdpSocket};
+use std::process::{Command, Stdio};
 
 agent_tests! {
     drain_removes_a_service_from_dns_and_survives_a_restart,
     detailed_exitcode_reports_changes_and_keeps_an_earlier_drain,
+    undrain_in_a_pipe_says_what_it_waits_for,
 }
 
 /// The addresses of the service `web` in the answer of a DNS server, sorted.
@@ -103,4 +106,26 @@ fn detailed_exitcode_reports_changes_and_keeps_an_earlier_drain(runtime: Runtime
 
     drain("-off -service=typo", 1);
     drain("-shutdown", 1);
+}
+
+fn undrain_in_a_pipe_says_what_it_waits_for(runtime: Runtime) {
+    let host = Host::new("web1", "127.56.3.1", runtime, |dir| {
+        let check = format!("test ! -e {}", dir.path("broken").display());
+        json!({"services": [{"name": "web", "port": 80, "check": check, "every": "1s", "failures": 1}]})
+    });
+    succeeds(&host, "wait -service=web");
+    succeeds(&host, "drain -service=web");
+    fs::write(host.dir.path("broken"), "").expect("the directory is writable");
+    let info = || succeeds(&host, "info");
+    wait_until("the check fails", || info().contains("fails, last run"), info);
+
+    let errors = fs::File::create(host.dir.path("errors")).expect("the directory is writable");
+    let mut command = Command::new(Program::Villein.path());
+    command.args(["undrain", "-service=web", "-timeout=10m"]).env("SERF_RPC_ADDR", &host.agent.rpc);
+    let mut undrain = Spawned(command.stdout(Stdio::null()).stderr(errors).spawn().expect("it runs"));
+    let said = || host.dir.read("errors");
+    wait_until("it names the service", || said().starts_with("Waiting for:") && said().contains("web"), said);
+
+    fs::remove_file(host.dir.path("broken")).expect("it is there");
+    assert!(undrain.0.wait().expect("it is our child").success());
 }
