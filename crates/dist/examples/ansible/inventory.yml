@@ -22,8 +22,7 @@ lb:
     villein_reloadable:
       files:
         - path: /etc/haproxy/haproxy.cfg
-          template: "{{ site_examples }}/haproxy.cfg.j2"
-          service: web
+          template: "{{ site_examples }}/services/haproxy.cfg.j2"
           keep_last: true
           check: haproxy -c -f {}
           reload: systemctl try-reload-or-restart haproxy

@@ -5,6 +5,8 @@ use crate::harness::booted::OWN_USR;
 use crate::harness::site::Site;
 use serde_json::{Value, json};
 
+const GUIDE: &str = include_str!("../../../../../docs/guides/provisioning.md");
+
 const NEW_CERTIFICATE: &str = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90";
 const PLAY: &str = "site.yml --skip-tags=packages --limit mon -e @options.json";
 const CLIENT_CERTIFICATE: &str = "--cert /client.crt --key /client.key";
@@ -34,7 +36,8 @@ pub(super) fn check_site(site: &Site, control: &Control<'_>) {
     let targets = site.on("mon", "curl -s 127.0.0.1:9090/api/v1/targets");
     assert_eq!(targets.matches(r#""scrapeUrl":"https://"#).count(), 6, "{targets}");
 
-    let deployment = "-node=web3 -- /usr/share/villein/examples/tutorial/deploy 2";
+    let command = GUIDE.lines().find_map(|line| line.strip_prefix("mon# villein exec -signing-key=deploy "));
+    let deployment = command.expect("the guide has the command");
     control.send("deploy", "mon");
     assert_refused(site, deployment);
     site.on("mon", &format!("villein exec -signing-key=/deploy {deployment}"));

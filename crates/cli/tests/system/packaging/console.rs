@@ -1,4 +1,4 @@
-//! Types the `console` blocks of a page into a shell, and compares what it prints with the page.
+//! Pastes the commands of a page's `console` blocks into a shell, and compares what it prints with the page.
 //!
 //! Times, IDs and the width of columns may differ, and a line with only `…` stands for any lines. The shell is the first
 //! process of its own PID namespace, so everything that a page starts ends with it.
@@ -24,19 +24,6 @@ struct Step {
     output: Vec<String>,
 }
 
-impl Step {
-    /// Whether a reader would repeat the command while the cluster settles. Any other must work the first time.
-    fn may_repeat(&self, printed: &str) -> bool {
-        let views = ["members", "services", "duties", "voters", "status", "why", "query"];
-
-        self.command.starts_with("dig ")
-            || views.iter().any(|view| self.command.contains(&format!("villein {view}")))
-            // An agent that was started in the background does not listen yet.
-            || printed.starts_with("Error connecting to")
-            || printed.starts_with("Error joining") && printed.to_lowercase().contains("connection refused")
-    }
-}
-
 /// The text of each fenced block in this language.
 pub(super) fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     let fenced = page.split("```").skip(1).step_by(2);
@@ -51,7 +38,8 @@ fn steps(block: &str) -> Vec<Step> {
         if prompt == "$" {
             steps.push(Step { command: rest.to_owned(), output: Vec::new() });
         } else if let Some(host) = prompt.strip_suffix('#') {
-            steps.push(Step { command: format!("on {host} {rest}"), output: Vec::new() });
+            let quoted = rest.replace('\'', r"'\''");
+            steps.push(Step { command: format!("on {host} bash -c '{quoted}'"), output: Vec::new() });
         } else {
             steps.last_mut().expect("a block begins with a command").output.push(normalise(line));
         }
@@ -131,10 +119,7 @@ impl Console {
         self.typed += 1;
         let [output, status] = ["output", "status"].map(|name| format!(".{name}{}", self.typed));
         let input = self.shell.stdin.as_mut().expect("it is piped");
-        // The subshell keeps Bash's notices about killed jobs out of the output of a client.
-        let is_client = command.starts_with("villein ") && !command.contains('&');
-        let (open, close) = if is_client { ('(', ')') } else { ('{', '}') };
-        writeln!(input, "{open} {command}\n{close} </dev/null >~/{output} 2>&1; echo $? >~/{status}")
+        writeln!(input, "{{ {command}\n}} </dev/null >~/{output} 2>&1; echo $? >~/{status}")
             .expect("the shell runs");
 
         let start = Instant::now();
@@ -157,28 +142,18 @@ impl Console {
         assert!(succeeded, "{script}\n{printed}");
     }
 
-    /// Runs the commands of a block. Each must print what the block shows, and succeed unless it reports a problem.
-    pub(super) fn follow(&mut self, block: &str) {
-        for step in steps(block) {
-            let may_fail =
-                step.output.iter().any(|line| line.starts_with("critical ") || line.starts_with("warning "));
-            let start = Instant::now();
-            loop {
-                let (succeeded, printed) = self.execute(&step.command);
-                if (succeeded || may_fail) && matches(&step.output, &lines(&printed)) {
-                    break;
-                }
+    /// Runs all commands of a block at once, without a pause or a second attempt. They must print what the block shows.
+    pub(super) fn paste(&mut self, block: &str) {
+        let steps = steps(block);
+        let script: Vec<&str> = steps.iter().map(|step| step.command.as_str()).collect();
+        let expected: Vec<String> = steps.iter().flat_map(|step| step.output.clone()).collect();
 
-                assert!(
-                    step.may_repeat(&printed) && start.elapsed() < PATIENCE,
-                    "`{}` (succeeded: {succeeded}) printed:\n{printed}\nThe page shows:\n{}\n\n{}",
-                    step.command,
-                    step.output.join("\n"),
-                    self.execute("tail -n 20 *.log").1
-                );
-                sleep(Duration::from_millis(500));
-            }
-        }
+        let (_, printed) = self.execute(&script.join("\n"));
+        assert!(
+            matches(&expected, &lines(&printed)),
+            "The block\n{block}\nhas printed:\n{printed}\n\n{}",
+            self.execute("tail -n 20 *.log").1
+        );
     }
 }
 

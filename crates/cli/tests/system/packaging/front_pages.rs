@@ -1,4 +1,4 @@
-//! Runs the sessions of the README and of the quick start, as those pages have them.
+//! Pastes the blocks of the README and of the quick start whole, as those pages have them.
 
 use super::console::{Console, ROOT, UNPRIVILEGED, blocks};
 use crate::harness::namespaces::can_run;
@@ -8,20 +8,15 @@ use std::path::Path;
 const PROGRAMS: [(&str, &str); 3] = [("python3", "python3"), ("dig", "dnsutils"), ("setpriv", "util-linux")];
 
 /// What the README describes in words: a cluster of three voters, in which `lb1` leads and `lb2` is the standby.
-const CLUSTER: &str = "\
-$ boot lb1 10.0.0.1 && boot lb2 10.0.0.2 && boot web1 10.0.0.11
-lb2# villein init
-…
-lb2# villein token >token
-lb1# villein join -token-file=token
-…
-web1# villein join -token-file=token
-…
-$ offer_address lb1
-lb2# villein duties | grep -q '^vip *lb1 '
-$ offer_address lb2
-lb2# villein voters | grep -qi 'tolerates 1 failure'
-";
+const CLUSTER: &str = "
+boot lb1 10.0.0.1 && boot lb2 10.0.0.2 && boot web1 10.0.0.11 &&
+on lb2 villein init >token &&
+on lb1 villein join -token-file=token &&
+on web1 villein join -token-file=token &&
+until on lb2 villein voters | grep -q 'tolerates 1 failure'; do sleep 0.5; done &&
+offer_address lb1 &&
+until on lb2 villein duties | grep -q '^vip *lb1 '; do sleep 0.5; done &&
+offer_address lb2";
 
 fn page(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path))
@@ -42,12 +37,14 @@ fn quick_start_without_root_prints_what_it_shows() {
 
     let sessions = sessions(&page);
     let (first, rest) = sessions.split_first().expect("the page has sessions");
-    console.follow(first);
+    console.paste(first);
     console.run(&blocks(&page, "sh").concat());
-    console.follow(&rest.concat());
+    for block in rest {
+        console.paste(block);
+    }
 
     // The last step leaves nothing behind.
-    console.follow("$ jobs -r\n$ ls ~\nshell.log");
+    console.paste("$ jobs -r\n$ ls ~\nshell.log");
 }
 
 #[test]
@@ -56,31 +53,34 @@ fn readme_on_one_machine_prints_what_it_shows() {
         return;
     }
     let page = page("README.md");
-    let [gossip, service, _, _] = sessions(&page)[..] else { panic!("each session needs a test") };
+    let [service, _, _, _, serf] = sessions(&page)[..] else { panic!("each session needs a test") };
 
     let mut console = Console::open(UNPRIVILEGED);
-    console.follow(gossip);
-    console.follow(service);
+    console.paste(service);
+    console.paste(serf);
 }
 
 #[test]
-fn readme_floating_address_moves_after_power_loss() {
+fn readme_floating_address_survives_a_power_loss_and_a_mistake() {
     if !can_run(&[("busybox", "busybox-static")]) {
         return;
     }
     let page = page("README.md");
-    let [_, _, before, after] = sessions(&page)[..] else { panic!("each session needs a test") };
+    let [_, before, after, mistake, _] = sessions(&page)[..] else { panic!("each session needs a test") };
     let connect = "on web1 bash -c ': </dev/tcp/10.0.0.100/80'";
     let is_reachable = format!("until {connect}; do sleep 0.5; done");
 
     let mut console = Console::open(ROOT);
     console.run(include_str!("three_hosts.sh"));
-    console.run(&format!("cat >address.json <<'EOF'\n{}EOF", blocks(&page, "json").concat()));
-    console.follow(CLUSTER);
-    console.follow(before);
+    console.run(&format!("cat >vip.json <<'EOF'\n{}EOF", blocks(&page, "json").concat()));
+    console.run(CLUSTER);
+    console.paste(before);
     console.run(&is_reachable);
 
     console.run("cut_power lb1");
-    console.follow(after);
+    console.paste(after);
     console.run(&is_reachable);
+
+    console.paste(&mistake.replace("/etc/villein/", "lb2/etc/"));
+    console.run(connect);
 }

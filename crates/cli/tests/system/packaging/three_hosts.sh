@@ -15,11 +15,11 @@ boot() {
     mkdir -p "$1/etc"
     on "$1" busybox httpd -p 80 -h "$1/etc"
     ip netns exec "$1" villein agent -node="$1" -bind="$2" -snapshot="$1/snapshot" -config-dir="$1/etc" "${@:3}" >"$1.log" 2>&1 &
-    echo $! >"$1/pid"
     disown
+    on "$1" villein wait
 }
 
-offer_address() { cp address.json "$1/etc/" && kill -HUP "$(cat "$1/pid")"; }
+offer_address() { cp vip.json "$1/etc/" && on "$1" villein reload; }
 
 # The link goes first, so that no peer sees a connection close.
 cut_power() {

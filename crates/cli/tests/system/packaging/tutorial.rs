@@ -1,15 +1,18 @@
 //! The tutorial, with its own commands and the shipped files, and the outcomes that it promises.
 
-use super::tutorial_reader::{HOSTS, Reader, TUTORIAL, steps};
+use super::tutorial_reader::{HOSTS, Reader, TUTORIAL, UNPACK_VILLEIN, steps};
 use crate::harness::booted::{can_boot, packaged};
 use crate::harness::clients::{self, Page, assert_nothing_is_lost};
 use crate::harness::has_programs;
 use crate::harness::site::{Site, files};
 use crate::support::wait_until;
 use serde_json::{Value, json};
+use std::cell::RefCell;
 use std::net::SocketAddr;
 
-/// Output of the client that the reader leaves running on `mon`.
+const WEB: [&str; 3] = ["web1", "web2", "web3"];
+
+/// Output of the client that the reader leaves running on `web3`.
 const CLIENT: &str = "/tmp/client";
 
 /// What the tutorial needs of a fresh Debian's `/etc`. The packages add their own accounts.
@@ -20,10 +23,12 @@ const DEBIAN: [(&str, &str); 3] = [
 ];
 
 #[test]
-fn tutorial_has_at_most_30_commands() {
+fn tutorial_builds_its_site_in_six_commands() {
     let steps = steps();
-    assert!(steps.len() <= 30, "{} commands", steps.len());
-    assert!(TUTORIAL.contains(&format!("In {} commands", steps.len())), "{} commands", steps.len());
+    let first = steps.iter().map(|step| &step.command).take_while(|command| *command != "villein status");
+    let own: Vec<_> = first.filter(|command| !command.contains("tutorial/web.service")).collect();
+    assert_eq!(own.len(), 6, "besides the sample application: {own:?}");
+
     for step in steps.iter().filter(|step| !step.command.starts_with("while ")) {
         let is_chain = ["&&", ";", " | "].iter().any(|separator| step.command.contains(separator));
         assert!(!is_chain, "several commands in one line: {}", step.command);
@@ -31,13 +36,10 @@ fn tutorial_has_at_most_30_commands() {
 }
 
 #[test]
-fn tutorial_quotes_the_shipped_files() {
-    for (language, file) in [("json", "services/web.json"), ("sh", "tutorial/deploy")] {
-        let block =
-            TUTORIAL.split(&format!("```{language}\n")).nth(1).and_then(|rest| rest.split("```").next());
-        let quote = block.expect("the tutorial has such a block");
-        assert!(packaged(&format!("examples/{file}")).contains(quote), "{file} lacks {quote}");
-    }
+fn tutorial_quotes_the_shipped_script() {
+    let block = TUTORIAL.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next());
+    let quote = block.expect("the tutorial has such a block");
+    assert!(packaged("examples/tutorial/deploy").contains(quote), "the script lacks {quote}");
 }
 
 /// Returns the series of an instant query, or none while Prometheus does not answer.
@@ -58,9 +60,9 @@ fn wait_for_series(site: &Site, expression: &str) {
     wait_until(expression, || !query(site, expression).is_empty(), state);
 }
 
-/// Returns the leaders and the standbys of the floating address, as `mon` sees them.
-fn duty(site: &Site) -> (Vec<String>, Vec<String>) {
-    let printed = site.host("mon").run("villein duties -format=json").stdout;
+/// Returns the leaders and the standbys of the floating address, as the client's host sees them.
+fn duty(site: &Site, reader: &Reader) -> (Vec<String>, Vec<String>) {
+    let printed = site.host(reader.host("web3")).run("villein duties -format=json").stdout;
     let listing: Value = serde_json::from_str(&printed).unwrap_or_default();
     let names = |key: &str| {
         let hosts = listing["duties"][0][key].as_array().into_iter().flatten();
@@ -69,132 +71,177 @@ fn duty(site: &Site) -> (Vec<String>, Vec<String>) {
     (names("holders"), names("waiting"))
 }
 
-fn wait_for_duty(site: &Site, leader: &str, standbys: &[&str]) {
-    let is_so = || matches!(duty(site), (leaders, waiting) if leaders == [leader] && waiting == standbys);
-    wait_until(&format!("{leader} leads before {standbys:?}"), is_so, || format!("{:?}", duty(site)));
+/// Waits until one of these hosts has the address, and all others of them are its standbys. Returns that leader.
+fn wait_for_duty(site: &Site, reader: &Reader, hosts: &[&str]) -> String {
+    let leader = RefCell::new(String::new());
+    let is_so = || {
+        let (leaders, waiting) = duty(site, reader);
+        let all = [&leaders[..], &waiting].concat();
+        leader.replace(leaders.concat());
+        leaders.len() == 1
+            && all.len() == hosts.len()
+            && all.iter().all(|host| hosts.contains(&host.as_str()))
+    };
+    wait_until(&format!("{hosts:?} share the duty"), is_so, || format!("{:?}", duty(site, reader)));
+
+    site.until(&leader.borrow(), &has_address(site));
+    leader.into_inner()
 }
 
 fn has_address(site: &Site) -> String {
     format!("ip -oneline address | grep ' {}100/'", site.subnet())
 }
 
+fn health_page(site: &Site) -> Page {
+    let address: SocketAddr = format!("{}100:80", site.subnet()).parse().expect("it is an address");
+    Page { address, path: "/health", body: "ok\n" }
+}
+
 /// Waits until the reader's client gets this release from each of these servers, without an error in between.
-fn wait_for_client(site: &Site, release: u8, servers: &[&str]) {
-    site.on("mon", &format!(": >{CLIENT}"));
-    let expected: Vec<String> = servers.iter().map(|name| format!("release {release} on {name}\n")).collect();
-    let latest = || site.on("mon", &format!("tail -n {} {CLIENT} | sort", servers.len()));
+fn wait_for_client(site: &Site, reader: &Reader, release: u8, servers: &[&str]) {
+    let client = reader.host("web3");
+    site.on(client, &format!(": >{CLIENT}"));
+    let mut expected: Vec<String> =
+        servers.iter().map(|name| format!("release {release} on {}\n", reader.host(name))).collect();
+    expected.sort_unstable();
+    let latest = || site.on(client, &format!("tail -n {} {CLIENT} | sort", servers.len()));
     wait_until("the client reaches each server", || latest() == expected.concat(), latest);
 }
 
 /// Runs the tutorial's `villein status` once it reports a problem of this severity that names the host.
 fn expect_problem(site: &Site, reader: &mut Reader, severity: &str, host: &str) {
     let has_it = |status: &str| status.lines().any(|line| line.starts_with(severity) && line.contains(host));
-    let status = || site.host("mon").run("villein status").stdout;
+    let status = || site.host(reader.host("web2")).run("villein status").stdout;
     wait_until(&format!("{severity} for {host}"), || has_it(&status()), status);
     assert!(has_it(&reader.run("villein status", 1)));
 }
 
-/// Steps 1 to 3.
-fn form_cluster(site: &Site, reader: &mut Reader) {
-    reader.run_up_to("villein keygen");
-    let secret = reader.run("villein keygen", 0);
-    reader.paste("YOUR-TOKEN", secret.trim());
+/// Step 1.
+fn build_site(site: &Site, reader: &mut Reader) {
     reader.run_up_to("villein init");
     let token = reader.run("villein init", 0);
     reader.paste("-token-file=-", &format!("-token-file=- <<EOF\n{token}EOF"));
-    reader.run_up_to("systemctl enable");
-    site.until("mon", "villein wait -count=6 -timeout=5s");
-    assert_eq!(site.on("mon", "villein members").matches(" alive").count(), 6);
-    site.on("mon", "villein info | grep 'encrypted = true'");
+    reader.run_up_to("villein status");
 
-    reader.run_up_to("villein services");
-    site.until("mon", "villein wait -service=web -count=3 -timeout=5s");
-    reader.run("villein services", 0);
+    let leader = wait_for_duty(site, reader, &WEB);
+    reader.swap("web1", &leader);
+    site.until(&leader, "villein status | grep 'Services: web 3/3 healthy' && villein status");
+    site.until(&leader, &format!("villein status | grep 'Duties: address on {leader}'"));
+    reader.run("villein status", 0);
+    site.on(&leader, "villein info | grep 'encrypted = true'");
+
+    reader.leave_running("while ", CLIENT);
+    wait_for_client(site, reader, 1, &WEB);
+}
+
+/// Step 2.
+fn pull_plug(site: &Site, reader: &mut Reader) {
+    let [first, second, third] = WEB.map(|name| reader.host(name));
+    site.until(second, "villein voters | grep 'tolerates 1 failure'");
+    reader.run("villein voters", 0);
+
+    site.cut_power(first);
+    let leader = wait_for_duty(site, reader, &[second, third]);
+    wait_for_client(site, reader, 1, &["web2", "web3"]);
+    expect_problem(site, reader, "critical", first);
+    site.until(second, &format!("villein why address | grep 'moved from {first} to {leader}'"));
+
+    site.host(first).switch_on();
+    site.on(
+        first,
+        &format!("set -e\n{UNPACK_VILLEIN}\nsystemctl daemon-reload\nsystemctl start villein web"),
+    );
+    assert_eq!(wait_for_duty(site, reader, &WEB), leader);
+    wait_for_client(site, reader, 1, &WEB);
+    site.until(second, "villein status");
+}
+
+/// Step 3.
+fn deploy(site: &Site, reader: &mut Reader) {
+    let tally = clients::fetching("the tutorial's deployment", health_page(site), || {
+        reader.run_up_to("villein exec");
+        reader.run("villein exec", 0);
+    });
+    assert_nothing_is_lost(&[tally]);
+    wait_for_client(site, reader, 2, &WEB);
+    site.until("web2", "villein status");
 }
 
 /// Step 4.
 fn add_load_balancers(site: &Site, reader: &mut Reader) {
     reader.run_up_to("villein duties");
-    let is_settled = || matches!(duty(site), (leaders, waiting) if leaders.len() == 1 && waiting.len() == 1);
-    wait_until("a leader and a standby", is_settled, || format!("{:?}", duty(site)));
+    let first = wait_for_duty(site, reader, &["lb1", "lb2"]);
+    reader.swap("lb1", &first);
     reader.run("villein duties", 0);
-    if duty(site).0 == ["lb2"] {
-        reader.balancers.reverse();
-    }
-    reader.leave_running("while ", CLIENT);
-    wait_for_client(site, 1, &["web1", "web2", "web3"]);
-    site.on(reader.balancers[0], &has_address(site));
-    site.until("mon", "villein status | grep 'Sites: www answers, also on lb1 and lb2'");
-}
+    wait_for_client(site, reader, 2, &WEB);
 
-/// Steps 5 and 6.
-fn stop_haproxy(site: &Site, reader: &mut Reader) {
-    let [first, second] = reader.balancers;
-    reader.run_up_to("villein status");
-    wait_for_duty(site, second, &[]);
-    site.on(first, &format!("! {}", has_address(site)));
-    wait_for_client(site, 1, &["web1", "web2", "web3"]);
-    expect_problem(site, reader, "warning", first);
+    let second = reader.host("lb2");
+    reader.run("systemctl stop haproxy", 0);
+    wait_for_duty(site, reader, &[second]);
+    site.on(&first, &format!("! {}", has_address(site)));
+    wait_for_client(site, reader, 2, &WEB);
+    expect_problem(site, reader, "warning", &first);
 
     reader.run("systemctl start haproxy", 0);
-    wait_for_duty(site, second, &[first]);
+    assert_eq!(wait_for_duty(site, reader, &["lb1", "lb2"]), second);
+    site.until("web2", &format!("villein why address | grep 'moved from {first} to {second}: its check'"));
+}
+
+/// Step 5, until Prometheus has all hosts.
+fn add_monitoring(site: &Site, reader: &mut Reader) {
+    reader.run_up_to("villein keygen");
+    let secret = reader.run("villein keygen", 0);
+    reader.paste("YOUR-TOKEN", secret.trim());
+
+    let tally = clients::fetching("the restart of all agents", health_page(site), || {
+        reader.run_up_to("villein leave");
+        site.until("mon", "villein status | grep 'Sites: www answers, also on lb1 and lb2'");
+    });
+    assert_nothing_is_lost(&[tally]);
     wait_for_series(site, r#"sum(up{job="villein"}) == 6 and count(up) == 6"#);
-    site.until("mon", &format!("villein why address | grep 'moved from {first} to {second}: its check'"));
     wait_for_series(site, r#"min(villein_members{status="alive"}) == 6"#);
 }
 
-/// Step 7.
-fn deploy(site: &Site, reader: &mut Reader) {
-    reader.run_up_to("villein exec");
-    let address: SocketAddr = format!("{}100:80", site.subnet()).parse().expect("it is an address");
-    let page = Page { address, path: "/health", body: "ok\n" };
-    let tally = site.assert_no_false_outage("mon", || {
-        clients::fetching("the tutorial's deployment", page, || drop(reader.run("villein exec", 0)))
-    });
-    assert_nothing_is_lost(&[tally]);
-    wait_for_client(site, 2, &["web1", "web2", "web3"]);
-    site.until("mon", "villein status");
-}
-
-/// Goes from three voters to five and back, and replaces each in turn, under a client of the floating address.
-fn change_voters(site: &Site) {
+/// Deploys again under the site check. Then goes from three voters to five and back, and replaces each in turn.
+fn do_routine_work(site: &Site, reader: &Reader) {
     let lease = || site.on("mon", "villein duties address | grep -o 'lease [0-9]*'");
-    let (before, address) = (lease(), format!("{}100:80", site.subnet()).parse().expect("it is an address"));
-    let tally =
-        clients::fetching("changes of the voters", Page { address, path: "/health", body: "ok\n" }, || {
-            for voters in
-                ["lb1,lb2,mon,web1,web2", "lb1,lb2,mon", "lb2,mon,web1", "mon,web1,web2", "web1,web2,web3"]
-            {
-                let listed = site.on("mon", &format!("villein voters set {voters}"));
-                let names: Vec<&str> = listed
-                    .lines()
-                    .filter(|line| line.ends_with(" up"))
-                    .filter_map(|line| line.split(' ').next())
-                    .collect();
-                assert_eq!(names.join(","), voters, "{listed}");
-            }
-            site.on("mon", "villein voters auto");
-        });
+    let before = lease();
+    let deployment = format!("villein exec -node={} -- /usr/local/bin/deploy 2", reader.host("web2"));
+
+    let tally = clients::fetching("changes of the voters", health_page(site), || {
+        site.assert_no_false_outage("mon", || site.on("mon", &deployment));
+        for voters in
+            ["lb1,lb2,web1,web2,web3", "lb1,lb2,mon", "lb2,mon,web1", "mon,web1,web2", "web1,web2,web3"]
+        {
+            let listed = site.on("mon", &format!("villein voters set {voters}"));
+            let names: Vec<&str> = listed
+                .lines()
+                .filter(|line| line.ends_with(" up"))
+                .filter_map(|line| line.split(' ').next())
+                .collect();
+            assert_eq!(names.join(","), voters, "{listed}");
+        }
+        site.on("mon", "villein voters auto");
+    });
     assert_nothing_is_lost(&[tally]);
     assert_eq!(lease(), before);
 }
 
-/// Step 8, up to the alert.
+/// The end of step 5, up to the alert.
 fn leave_and_pull_plug(site: &Site, reader: &mut Reader) {
-    let [first, second] = reader.balancers;
+    let [first, second, left] = ["lb1", "lb2", "web1"].map(|name| reader.host(name));
     reader.run("villein leave", 0);
-    site.until(second, "! grep web3 /etc/haproxy/haproxy.cfg");
-    wait_for_duty(site, second, &[first]);
+    site.until(second, &format!("! grep {left} /etc/haproxy/haproxy.cfg"));
+    assert_eq!(wait_for_duty(site, reader, &[first, second]), second);
+
     site.cut_power(second);
-    wait_for_duty(site, first, &[]);
-    wait_for_client(site, 2, &["web1", "web2"]);
-    site.on(first, &has_address(site));
-    expect_problem(site, reader, "critical", second);
+    wait_for_duty(site, reader, &[first]);
+    wait_for_client(site, reader, 2, &["web2", "web3"]);
 }
 
-/// The end of step 8. The leave came before the failure, so an alert for it has either fired by then or is still pending.
+/// The leave came before the failure, so an alert for it has either fired by then or is still pending.
 fn await_alert(site: &Site, reader: &mut Reader) {
-    let dead = reader.balancers[1];
+    let dead = reader.host("lb2");
     wait_for_series(site, r#"ALERTS{alertname="VilleinHostDown",alertstate="firing"}"#);
     let only = [json!({"alertname": "VilleinHostDown", "name": dead})];
     let critical = r#"count by (alertname, name) (ALERTS{severity="critical"})"#;
@@ -228,11 +275,12 @@ fn tutorial_builds_a_site_that_survives_failures() {
     let hosts = HOSTS.map(|name| (name, files(DEBIAN)));
     let site = &Site::boot_bare("tutorial", &[&package, "--tmpfs=/overlay:exec"], hosts.into());
     let mut reader = Reader::new(site);
-    form_cluster(site, &mut reader);
-    add_load_balancers(site, &mut reader);
-    stop_haproxy(site, &mut reader);
+    build_site(site, &mut reader);
+    pull_plug(site, &mut reader);
     deploy(site, &mut reader);
-    change_voters(site);
+    add_load_balancers(site, &mut reader);
+    add_monitoring(site, &mut reader);
+    do_routine_work(site, &reader);
     leave_and_pull_plug(site, &mut reader);
     check_metrics_and_dashboard(site);
     await_alert(site, &mut reader);

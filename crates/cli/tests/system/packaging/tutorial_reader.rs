@@ -1,6 +1,6 @@
 //! Follows the tutorial as a reader does: types its commands, in order, on the hosts that their prompts name.
 //!
-//! It changes only what the tutorial asks a reader to change: the subnet, the two secrets, and which load balancer leads.
+//! It changes only what the tutorial asks a reader to change: the subnet, the two secrets, and which host leads.
 //! `apt install` is the one command that it replaces, because the hosts have no network to the outside.
 
 use crate::harness::booted::docker_output;
@@ -16,18 +16,19 @@ pub(crate) const TUTORIAL: &str = include_str!("../../../../../docs/getting-star
 const SUBNET: &str = "10.1.0.";
 
 /// In the order of their addresses in the tutorial.
-pub(crate) const HOSTS: [&str; 6] = ["lb1", "lb2", "web1", "web2", "web3", "mon"];
+pub(crate) const HOSTS: [&str; 6] = ["web1", "web2", "web3", "lb1", "lb2", "mon"];
 
-/// Unpacks the package from its sources in `/package`, and runs its `postinst`. The host's `/usr` is read-only and already
-/// has the other packages' files, so it gets an overlay. The images of containers forbid packages to start services.
-const INSTALL_VILLEIN: &str = "mkdir /overlay/upper /overlay/work
+/// Unpacks the package's files below `/usr` from its sources in `/package`. The host's `/usr` is read-only and already has
+/// the other packages' files, so it gets an overlay, which a power loss removes. The images of containers forbid packages to
+/// start services.
+pub(crate) const UNPACK_VILLEIN: &str = "mkdir /overlay/upper /overlay/work
     mount -t overlay -o lowerdir=/usr,upperdir=/overlay/upper,workdir=/overlay/work overlay /usr
     rm -rf /usr/sbin/policy-rc.d /usr/share/villein /etc/systemd/system/villein.service
     ln -sf /villein /usr/bin/villein
-    install -m 640 /package/agent.json /etc/villein/
     install -m 644 /package/villein.service /package/villein-drain.service /usr/lib/systemd/system/
     install -D /package/hold-address /usr/lib/villein/hold-address
-    mkdir /usr/share/villein; cp -r /package/examples /usr/share/villein/
+    mkdir /usr/share/villein; cp -r /package/examples /usr/share/villein/";
+const CONFIGURE_VILLEIN: &str = "install -m 640 /package/agent.json /etc/villein/
     DPKG_MAINTSCRIPT_PACKAGE=villein sh /package/debian/postinst configure ''";
 
 /// What Debian's packages set up outside `/usr`. Both start their service with a default configuration.
@@ -67,14 +68,17 @@ pub(crate) fn steps() -> VecDeque<Step> {
 
 /// Returns the script that replaces `apt install` with these arguments.
 fn installation(packages: &str) -> String {
-    let script = |package| match package {
-        "./villein_*.deb" => INSTALL_VILLEIN,
-        "haproxy" => INSTALL_HAPROXY,
-        "prometheus" => INSTALL_PROMETHEUS,
-        "busybox" | "curl" => "",
-        _ => panic!("the test cannot install {package}"),
-    };
-    ["set -e"].into_iter().chain(packages.split(' ').map(script)).collect::<Vec<_>>().join("\n")
+    let mut scripts = vec!["set -e"];
+    for package in packages.split(' ') {
+        match package {
+            "./villein_*.deb" => scripts.extend([UNPACK_VILLEIN, CONFIGURE_VILLEIN]),
+            "haproxy" => scripts.push(INSTALL_HAPROXY),
+            "prometheus" => scripts.push(INSTALL_PROMETHEUS),
+            "busybox" | "curl" => {}
+            _ => panic!("the test cannot install {package}"),
+        }
+    }
+    scripts.join("\n")
 }
 
 pub(crate) struct Reader<'a> {
@@ -82,16 +86,14 @@ pub(crate) struct Reader<'a> {
     steps: VecDeque<Step>,
     /// Texts of the tutorial, each with what this reader types instead.
     replacements: Vec<(&'static str, String)>,
-    /// The last `cd`, which the tutorial runs on all hosts.
-    cd: String,
-    /// The hosts that the tutorial calls `lb1` and `lb2`.
-    pub(crate) balancers: [&'static str; 2],
+    /// The hosts that have the tutorial's names, in the order of [`HOSTS`].
+    hosts: [&'static str; 6],
 }
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(site: &'a Site) -> Reader<'a> {
         let replacements = vec![(SUBNET, site.subnet())];
-        Reader { site, steps: steps(), replacements, cd: String::new(), balancers: ["lb1", "lb2"] }
+        Reader { site, steps: steps(), replacements, hosts: HOSTS }
     }
 
     /// Types `text` from now on wherever the tutorial has `placeholder`.
@@ -99,13 +101,23 @@ impl<'a> Reader<'a> {
         self.replacements.push((placeholder, text.to_owned()));
     }
 
+    /// The host that the tutorial calls by this name.
+    pub(crate) fn host(&self, name: &str) -> &'static str {
+        self.hosts(name)[0]
+    }
+
+    /// Gives `host` the tutorial's `name` from now on, and gives its own name to the host that had that one.
+    pub(crate) fn swap(&mut self, name: &str, host: &str) {
+        let place =
+            |all: [&str; 6], wanted: &str| all.iter().position(|one| *one == wanted).expect("it is a host");
+        let (named, present) = (place(HOSTS, name), place(self.hosts, host));
+        self.hosts.swap(named, present);
+    }
+
     fn hosts(&self, prompt: &str) -> Vec<&'static str> {
-        let is_meant = |host: &&str| prompt == "all" || host.starts_with(prompt);
-        let hosts: Vec<_> = match prompt {
-            "lb1" => vec![self.balancers[0]],
-            "lb2" => vec![self.balancers[1]],
-            _ => HOSTS.into_iter().filter(is_meant).collect(),
-        };
+        let meant =
+            HOSTS.into_iter().zip(self.hosts).filter(|(name, _)| prompt == "all" || name.starts_with(prompt));
+        let hosts: Vec<_> = meant.map(|(_, host)| host).collect();
         assert!(!hosts.is_empty(), "the prompt {prompt} names no host");
         hosts
     }
@@ -117,11 +129,8 @@ impl<'a> Reader<'a> {
         println!("{prompt}# {command}");
         let typed = self.replacements.iter().fold(command, |typed, (from, to)| typed.replace(from, to));
         let typed = typed.strip_prefix("apt install ").map_or(typed.clone(), installation);
-        let script = format!("{}\n{typed}", self.cd);
-        if typed.starts_with("cd ") {
-            self.cd = typed;
-        }
-        (self.hosts(prompt), script)
+        // The reader has Bash, and the test's shell is `sh`.
+        (self.hosts(prompt), format!("/usr/bin/bash -c '{}'", typed.replace('\'', r"'\''")))
     }
 
     /// Runs the next command on all its hosts at once, and returns what it printed on the first.

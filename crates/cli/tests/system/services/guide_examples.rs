@@ -88,9 +88,6 @@ fn reader(host: &Host, page: &str, language: &str, body: &str) -> Option<(String
             (body.to_owned(), "$VILLEIN_CONDA/caddy validate --adapter caddyfile --config example")
         }
         ("monitoring", "yaml") => (format!("scrape_configs:\n{body}"), PROMETHEUS),
-        ("tutorial", "json") if body.starts_with(r#"{"name""#) => {
-            (format!(r#"{{"services": [{body}]}}"#), VILLEIN)
-        }
         ("secrets", "json") if body.contains("kv_keys") => {
             let with_prefix = body.replacen('{', r#"{"encrypted_prefixes": [{"prefix": "secret/"}], "#, 1);
             (with_prefix.replace("OUTPUT-OF-KEYGEN", VALUE_KEY), VILLEIN)
