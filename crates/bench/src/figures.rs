@@ -84,7 +84,7 @@ impl Figures {
 
 /// Prints that something is left out for lack of a program, and returns the same as a note for the report.
 pub(crate) fn skipped(what: &str, program: &str) -> String {
-    let text = format!("SKIPPED {what}: no {program} binary. See \"Benchmarks\" in CONTRIBUTING.md.");
+    let text = format!("SKIPPED {what}: no {program} binary. See docs/internals/benchmarks.md.");
     eprintln!("{text}");
     text
 }

@@ -107,7 +107,7 @@ scenarios! {
         catalog, "memory of an agent that knows 100,000 instances";
         voters, "cost of ten leases to a voter while all hosts wait for them";
         duties, "failover time and mutual exclusion of duties while hosts fail";
-        failover, "failover time of a floating address with the tutorial's settings, compared with keepalived";
+        failover, "failover time of a floating address with a lease of 3 s, compared with keepalived";
         busy, "moves and losses of floating addresses in ten minutes of overload, compared with keepalived";
         instructions, "instructions per datagram, DNS query, members call and change, with budgets";
     }

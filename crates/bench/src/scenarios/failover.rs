@@ -1,4 +1,4 @@
-//! How fast does a floating address fail over with the tutorial's settings, and is it still safe and stable?
+//! How fast does a floating address fail over with the examples' settings and a lease of 3 s, and is it still safe and stable?
 //!
 //! The hosts and faults are those of [`duties`]. If keepalived is installed, its hosts run at the same time. The same
 //! follows for a [`pair`](super::pair).
