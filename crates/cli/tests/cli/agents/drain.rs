@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 agent_tests! {
     drain_removes_a_service_from_dns_and_survives_a_restart,
     detailed_exitcode_reports_changes_and_keeps_an_earlier_drain,
-    undrain_in_a_pipe_says_what_it_waits_for,
+    undrain_in_a_pipe_reports_what_it_waits_for,
 }
 
 /// The addresses of the service `web` in the answer of a DNS server, sorted.
@@ -108,7 +108,7 @@ fn detailed_exitcode_reports_changes_and_keeps_an_earlier_drain(runtime: Runtime
     drain("-shutdown", 1);
 }
 
-fn undrain_in_a_pipe_says_what_it_waits_for(runtime: Runtime) {
+fn undrain_in_a_pipe_reports_what_it_waits_for(runtime: Runtime) {
     let host = Host::new("web1", "127.56.3.1", runtime, |dir| {
         let check = format!("test ! -e {}", dir.path("broken").display());
         json!({"services": [{"name": "web", "port": 80, "check": check, "every": "1s", "failures": 1}]})
