@@ -7,6 +7,12 @@ use crate::lease::message::Reply;
 fn acquires_with(change: impl Fn(&mut Letter<Answer>)) -> bool {
     let mut cluster = Cluster::new(4, 3);
     cluster.want("d", 1, want("vip"));
+    alter_responses(&mut cluster, change);
+    cluster.news().iter().any(|(.., event)| matches!(event, Event::Held { .. }))
+}
+
+/// Runs the cluster for 20 ms, in which `change` gets each letter of responses.
+fn alter_responses(cluster: &mut Cluster, change: impl Fn(&mut Letter<Answer>)) {
     for _ in 0..20 {
         for (.., bytes) in &mut cluster.under_way {
             if let Ok((Message::Answers(mut letter), trailer)) = postcard::take_from_bytes(bytes) {
@@ -18,7 +24,6 @@ fn acquires_with(change: impl Fn(&mut Letter<Answer>)) -> bool {
         }
         cluster.run(ms(1));
     }
-    cluster.news().iter().any(|(.., event)| matches!(event, Event::Held { .. }))
 }
 
 fn has_grant(letter: &Letter<Answer>) -> bool {
@@ -51,6 +56,55 @@ fn response_to_another_ballot_does_not_count() {
         };
         assert!(!acquires_with(change), "{is_grant}");
     }
+}
+
+/// What `d` learns within 20 ms, if `c` is down and `rewrite` replaces the first answer of `a` that it accepts.
+fn events_with(rewrite: impl Fn(&Reply) -> Option<Vec<Reply>>) -> Vec<Event> {
+    let mut cluster = Cluster::new(4, 3);
+    cluster.deaf.push(text("c"));
+    cluster.want("d", 1, want("vip"));
+
+    let mut is_rewritten = false;
+    for _ in 0..20 {
+        for (_, from, _, bytes) in &mut cluster.under_way {
+            if *from == "a"
+                && !is_rewritten
+                && let Ok((Message::Answers(mut letter), _)) = postcard::take_from_bytes(bytes)
+                && let Some(replies) = rewrite(&letter.words[0].what)
+            {
+                let answer = letter.words[0].clone();
+                letter.words = replies.into_iter().map(|what| Answer { what, ..answer.clone() }).collect();
+                bytes.clear();
+                crate::wire::native::append(&Message::Answers(letter), bytes);
+                is_rewritten = true;
+            }
+        }
+        cluster.run(ms(1));
+    }
+    cluster.news().into_iter().map(|(.., event)| event).collect()
+}
+
+#[test]
+fn voter_that_refuses_and_reports_the_lease_free_is_asked_again_at_once() {
+    let held = || Reply::Held { by: text("e") };
+    for (replies, acquires) in
+        [(vec![held()], false), (vec![held(), Reply::Free], true), (vec![Reply::Free, held()], true)]
+    {
+        let events = events_with(|_| Some(replies.clone()));
+        assert_eq!(events.iter().any(|event| matches!(event, Event::Held { .. })), acquires, "{replies:?}");
+    }
+}
+
+#[test]
+fn proposal_that_a_quorum_refuses_ends_at_once() {
+    let mut cluster = Cluster::new(4, 3);
+    cluster.want("d", 1, Want { waits: false, ..want("vip") });
+    alter_responses(&mut cluster, |letter| {
+        if has_grant(letter) {
+            letter.words[0].what = Reply::Held { by: text("e") };
+        }
+    });
+    assert_eq!(cluster.news(), [(text("d"), 1, Event::Refused(Why::Held(text("e"))))]);
 }
 
 /// A cluster in which `d` holds `vip` and `other`.
