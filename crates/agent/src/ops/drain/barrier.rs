@@ -265,7 +265,12 @@ impl Client {
         let describe = |blocker| match blocker {
             health::Blocker::Host(reason) => reason.to_string(),
             health::Blocker::Service(name, state) => {
-                format!("service {name} {}", state.reason().unwrap_or_default())
+                let result = features.health.report().services().find(|(label, _)| *label == name);
+                let output = match result.map(|(_, result)| &result.outcome) {
+                    Some(health::CheckOutcome::Failing { why, .. }) => format!(": {why}"),
+                    _ => String::new(),
+                };
+                format!("service {name} {}{output}", state.reason().unwrap_or_default())
             }
             health::Blocker::NoInstance => "has no such instance at the moment".to_owned(),
             health::Blocker::Publishing => "is still announcing the change".to_owned(),

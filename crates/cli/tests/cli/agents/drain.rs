@@ -124,7 +124,11 @@ fn undrain_in_a_pipe_reports_what_it_waits_for(runtime: Runtime) {
     command.args(["undrain", "-service=web", "-timeout=10m"]).env("SERF_RPC_ADDR", &host.agent.rpc);
     let mut undrain = Spawned(command.stdout(Stdio::null()).stderr(errors).spawn().expect("it runs"));
     let said = || host.dir.read("errors");
-    wait_until("it names the service", || said().starts_with("Waiting for:") && said().contains("web"), said);
+    wait_until(
+        "it names the failing check",
+        || said().starts_with("Waiting for:") && said().contains("service web fails: exit status 1"),
+        said,
+    );
 
     fs::remove_file(host.dir.path("broken")).expect("it is there");
     assert!(undrain.0.wait().expect("it is our child").success());
