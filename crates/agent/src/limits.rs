@@ -547,6 +547,9 @@ pub const HISTORY_TOGETHER: Duration = Duration::from_secs(5);
 /// Shortest time between two writes of the history file. A crash loses that much; a flapping check cannot wear out a disk.
 pub(crate) const HISTORY_WRITE_PAUSE: Duration = Duration::from_mins(1);
 
+/// Longest time between two runs that an instance's timeline bridges. It allows for a restart, but hardly for a reboot.
+pub(crate) const HISTORY_GAP: Duration = Duration::from_secs(10);
+
 /// Hosts that a problem names; further ones are only counted.
 pub const PROBLEM_NAMES: usize = 5;
 

@@ -63,7 +63,7 @@ macro_rules! remedies {
 remedies! {
     // Hosts
     failed_host(host) = "run 'systemctl status villein' on that host; if it is gone for good, remove it with 'villein force-leave {host}'";
-    failed_hosts(first) = "run 'systemctl status villein' on those hosts; remove each that is gone for good, as with 'villein force-leave {first}'";
+    failed_hosts(host) = "run 'systemctl status villein' on those hosts; remove each that is gone for good, as with 'villein force-leave {host}'";
     unreachable_host(ip, host) = "try 'ping {ip}', and run 'systemctl status villein' on that host; if it is gone for good, remove it with 'villein force-leave {host}'";
     stopped_agent() = "start the agent on that host with 'systemctl start villein'; 'journalctl -u villein' shows why it exited";
     flapping_host() = "run 'villein why' for the evidence, and 'villein doctor' to test the network";

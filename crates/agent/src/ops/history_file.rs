@@ -2,14 +2,14 @@
 //!
 //! Only an agent that serves the web UI keeps the file. Its size is bounded by the limits of the history and of the journal.
 //!
-//! Invariant: the file is written only after a change, and except at the exit at most once in [`HISTORY_WRITE_PAUSE`].
+//! Invariant: except at the exit, the file is written only after a change, and at most once in [`HISTORY_WRITE_PAUSE`].
 
-use super::status::history::{ChangeKind, History};
+use super::status::history::{Before, Change, ChangeKind, History};
 use super::why::journal::{Journal, SavedRecord};
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile, pause_after};
 use crate::io::{FileContents, FileId};
-use crate::limits::HISTORY_WRITE_PAUSE;
+use crate::limits::{HISTORY_GAP, HISTORY_WRITE_PAUSE};
 use crate::model::moment::Moment;
 use crate::ops::Input;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 
-/// First bytes of the file. A [`Saved`] follows in postcard.
+/// First bytes of the file. A [`Saved`] follows in postcard, and then perhaps a [`Trailer`].
 const MAGIC: &[u8] = b"villein history 1\n";
 
 #[derive(Debug, Default)]
@@ -36,6 +36,16 @@ struct Saved {
     unix_seconds: i64,
     changes: Vec<(u64, Text, ChangeKind)>,
     evidence: Vec<SavedRecord<u64>>,
+    #[serde(skip)]
+    trailer: Option<Trailer>,
+}
+
+/// What the timelines of instances need besides. Releases before 0.8 neither write nor read it.
+#[derive(Debug, Serialize, Deserialize)]
+struct Trailer {
+    observed_ms: u64,
+    /// One for each change.
+    before: Vec<Before>,
 }
 
 impl HistoryFile {
@@ -45,8 +55,11 @@ impl HistoryFile {
             Input::Start => {
                 StateFile::History.open(cx.settings.answers_http, cx);
             }
-            Input::Tick if self.next_write <= cx.clock.now => self.flush(history, journal, cx),
-            Input::Exit => self.flush(history, journal, cx),
+            Input::Tick if self.deadline(history).is_some_and(|due| due <= cx.clock.now) => {
+                self.write(history, journal, cx);
+            }
+            // Even without a change, the time of this write shows the next run how long no agent has watched.
+            Input::Exit if self.is_read => self.write(history, journal, cx),
             _ => {}
         }
     }
@@ -73,11 +86,7 @@ impl HistoryFile {
         is_outdated.then_some(self.next_write)
     }
 
-    /// Writes the file now, if it lacks a change.
-    fn flush(&mut self, history: &History, journal: &Journal, cx: &mut Cx<'_>) {
-        if self.deadline(history).is_none() {
-            return;
-        }
+    fn write(&mut self, history: &History, journal: &Journal, cx: &mut Cx<'_>) {
         let file = Saved::new(history, journal, (cx.clock.now, cx.clock.unix_seconds)).encode();
         let pause = pause_after(&file, HISTORY_WRITE_PAUSE);
         StateFile::History.write(file, cx);
@@ -92,15 +101,28 @@ impl Saved {
         let age_ms = |at: Moment| u64::try_from(at.age(now).as_millis()).unwrap_or(u64::MAX);
         let changes = history.recent(now).map(|one| (age_ms(one.at), one.name.clone(), one.what.clone()));
         let evidence = journal.save(now).map(|record| record.map_times(age_ms));
-        Saved { unix_seconds, changes: changes.collect(), evidence: evidence.collect() }
+        let trailer = history.observed_since(now).map(|since| Trailer {
+            observed_ms: age_ms(since),
+            before: history.recent(now).map(|one| one.before.clone()).collect(),
+        });
+        Saved { unix_seconds, changes: changes.collect(), evidence: evidence.collect(), trailer }
     }
 
     fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, MAGIC.to_vec()).expect("a vector has room")
+        let file = postcard::to_extend(self, MAGIC.to_vec()).expect("a vector has room");
+        match &self.trailer {
+            Some(trailer) => postcard::to_extend(trailer, file).expect("a vector has room"),
+            None => file,
+        }
     }
 
     fn decode(file: &[u8]) -> Option<Saved> {
-        postcard::from_bytes(file.strip_prefix(MAGIC)?).ok()
+        let (saved, rest): (Saved, _) = postcard::take_from_bytes(file.strip_prefix(MAGIC)?).ok()?;
+        let trailer = postcard::from_bytes::<Trailer>(rest).ok();
+        Some(Saved {
+            trailer: trailer.filter(|trailer| trailer.before.len() == saved.changes.len()),
+            ..saved
+        })
     }
 
     fn restore(
@@ -115,7 +137,21 @@ impl Saved {
         let moment = |age_ms| {
             Moment::before(now, Duration::from_millis(age_ms).saturating_add(Duration::from_secs(downtime)))
         };
-        history.restore(self.changes.into_iter().map(|(age_ms, name, what)| (moment(age_ms), name, what)));
+
+        let observed_ms = self.trailer.as_ref().map(|trailer| trailer.observed_ms);
+        let mut before = self.trailer.into_iter().flat_map(|trailer| trailer.before);
+        history.restore(self.changes.into_iter().map(|(age_ms, name, what)| Change {
+            at: moment(age_ms),
+            name,
+            what,
+            before: before.next().unwrap_or(Before::Unknown),
+        }));
+        if let Some(observed_ms) = observed_ms
+            && downtime <= HISTORY_GAP.as_secs()
+        {
+            history.continue_observation(moment(observed_ms));
+        }
+
         journal.restore(self.evidence.into_iter().map(|record| record.map_times(moment)), is_alive, now);
     }
 }
@@ -137,7 +173,7 @@ mod tests {
 
     fn saved(ages_ms: impl IntoIterator<Item = u64>) -> Saved {
         let changes = ages_ms.into_iter().map(|age_ms| (age_ms, "web1".into(), ChangeKind::Failed)).collect();
-        Saved { unix_seconds: 1000, changes, evidence: Vec::new() }
+        Saved { unix_seconds: 1000, changes, evidence: Vec::new(), trailer: None }
     }
 
     #[test]
@@ -150,6 +186,25 @@ mod tests {
             saved([1000, 9000]).restore(&mut history, &mut journal, |_| false, (now, unix_seconds));
             let ages: Vec<u64> = history.recent(now).map(|change| change.at.age(now).as_secs()).collect();
             assert_eq!(ages, expected);
+        }
+    }
+
+    #[test]
+    fn observation_continues_only_over_a_short_gap() {
+        let trailer = Trailer { observed_ms: 60_000, before: vec![Before::Host(None)] };
+        let file = Saved { trailer: Some(trailer), ..saved([1000]) }.encode();
+        let released: Saved =
+            postcard::from_bytes(&file[MAGIC.len()..]).expect("earlier releases read it so");
+        assert_eq!(released.changes.len(), 1);
+
+        for (file, unix_seconds, expected) in
+            [(&file, 1002, 62), (&file, 1030, 0), (&released.encode(), 1002, 0)]
+        {
+            let (mut history, now) = (History::default(), Instant::ORIGIN);
+            history.on_started(b"me", now);
+            let saved = Saved::decode(file).expect("it is valid");
+            saved.restore(&mut history, &mut Journal::new("me".into()), |_| false, (now, unix_seconds));
+            assert_eq!(history.observed_since(now).map(|since| since.age(now).as_secs()), Some(expected));
         }
     }
 

@@ -8,7 +8,7 @@ use crate::cx::Cx;
 use crate::limits::{HISTORY, HISTORY_MERGE, HISTORY_TOGETHER, PROBLEM_NAMES, WHY_DAY};
 use crate::model::moment::Moment;
 use crate::model::out_of_service::{OutOfService, Reason};
-use crate::model::service::{Health, Instance, State, changes};
+use crate::model::service::{Instance, State, changes};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -31,6 +31,10 @@ pub(crate) struct History {
     explained: SortedSet<Text>,
     /// Time at which this agent met its first other member.
     met: Option<Instant>,
+    /// Since when this agent has followed its cluster without an interruption.
+    observed_since: Option<Moment>,
+    /// Whether that period began in an earlier run.
+    is_continued: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -41,11 +45,12 @@ pub(crate) struct Change {
     pub(crate) before: Before,
 }
 
-/// What a change has replaced. The history file does not store it.
-#[derive(Clone, Debug)]
+/// What a change has replaced. The history file stores the position of a variant.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Before {
     Unknown,
-    Host(Health),
+    /// The host's out-of-service tag; `None` if it had none.
+    Host(Option<Text>),
     /// The states of the changed instances; `None` for a new one.
     Instances(Vec<(String, Option<State>)>),
 }
@@ -134,6 +139,7 @@ impl ChangeKind {
 impl History {
     /// Records the start of this agent.
     pub(crate) fn on_started(&mut self, name: &[u8], now: Instant) {
+        self.observed_since.get_or_insert(now.into());
         self.add(name, ChangeKind::Started, Before::Unknown, now);
     }
 
@@ -201,15 +207,18 @@ impl History {
         // A start alone is not worth a write.
         self.revision += u64::from(what != ChangeKind::Started);
         self.changes.push_back(Arc::new(Change { at: now.into(), name: name.into(), what, before }));
-        self.changes.drain(..self.changes.len().saturating_sub(HISTORY));
+        if let Some(forgotten) = self.changes.drain(..self.changes.len().saturating_sub(HISTORY)).next_back()
+        {
+            self.observed_since = self.observed_since.map(|since| since.max(forgotten.at));
+        }
     }
 
     /// Adds the changes of earlier runs, which come newest first.
-    pub(crate) fn restore(&mut self, changes: impl Iterator<Item = (Moment, Text, ChangeKind)>) {
-        for (at, name, what) in changes.take(HISTORY - self.changes.len()) {
+    pub(crate) fn restore(&mut self, changes: impl Iterator<Item = Change>) {
+        for change in changes.take(HISTORY - self.changes.len()) {
             // The time of day may have been adjusted between the runs.
-            let at = self.changes.front().map_or(at, |next| at.min(next.at));
-            self.changes.push_front(Arc::new(Change { at, name, what, before: Before::Unknown }));
+            let at = self.changes.front().map_or(change.at, |next| change.at.min(next.at));
+            self.changes.push_front(Arc::new(Change { at, ..change }));
         }
     }
 
@@ -227,9 +236,7 @@ impl History {
                 for member in members {
                     let before = match kind {
                         MemberEventKind::Join | MemberEventKind::Reap => Before::Unknown,
-                        _ => {
-                            Before::Host(self.out.get(&member.name).map_or(Health::Healthy, health_while_out))
-                        }
+                        _ => Before::Host(self.out.get(&member.name).cloned()),
                     };
                     if let Some(what) = self.change(*kind, member, cx) {
                         self.add(&member.name, what, before, cx.clock.now);
@@ -252,6 +259,9 @@ impl History {
             MemberEventKind::Join if *member.name == *cx.node.name() => return None,
             // The first members that an agent meets were there before it.
             MemberEventKind::Join if now.since(*self.met.get_or_insert(now)) < HISTORY_TOGETHER => {
+                if !self.is_continued {
+                    self.observed_since = Some(now.into());
+                }
                 return None;
             }
             MemberEventKind::Join => ChangeKind::Joined,
@@ -275,10 +285,16 @@ impl History {
         self.changes.iter().rev().take_while(move |change| change.at.age(now) < WHY_DAY)
     }
 
-    /// The beginning of the period that [`recent`](History::recent) covers.
-    pub(crate) fn began(&self, now: Instant) -> Moment {
-        let oldest = self.changes.front().map_or(now.into(), |change| change.at);
-        oldest.max(Moment::before(now, WHY_DAY))
+    /// The beginning of the time, within the last day, of which no change is missing.
+    pub(crate) fn observed_since(&self, now: Instant) -> Option<Moment> {
+        Some(self.observed_since?.max(Moment::before(now, WHY_DAY)))
+    }
+
+    /// Continues the observation of the previous run, which has ended only a moment ago.
+    pub(crate) fn continue_observation(&mut self, since: Moment) {
+        let oldest_kept = self.changes.front().filter(|_| self.changes.len() == HISTORY);
+        self.observed_since = Some(oldest_kept.map_or(since, |change| change.at.max(since)));
+        self.is_continued = true;
     }
 
     /// For how long this agent has run, if its start is still in the history.
@@ -296,11 +312,6 @@ impl History {
         }
         InstanceChanges(by_host)
     }
-}
-
-/// The health of a live host that has this value in its out-of-service tag.
-pub(super) fn health_while_out(why: &Text) -> Health {
-    if OutOfService::parse(why).is_drained() { Health::Drained } else { Health::Out }
 }
 
 #[cfg(test)]

@@ -3,9 +3,10 @@
 //! The walk goes back from the present state, which is certain. Invariant: a state that no record gives is unknown, and
 //! never guessed.
 
-use super::history::{Before, Change, ChangeKind, health_while_out};
+use super::history::{Before, Change, ChangeKind};
 use crate::limits::HISTORY_SHOWN;
 use crate::model::moment::Moment;
+use crate::model::out_of_service::OutOfService;
 use crate::model::service::{Health, State};
 use std::sync::Arc;
 
@@ -17,16 +18,8 @@ pub(crate) struct Period {
     pub(crate) health: Option<Health>,
 }
 
-/// What is known of an instance's own state, apart from its host's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Own {
-    Unknown,
-    Absent,
-    In(State),
-}
-
-/// The periods of the instance with this label, oldest first. `changes` are those of its host, newest first, and cover the
-/// time since `began`. `host` and `state` are the present values.
+/// The periods of the instance with this label, oldest first. `changes` are those of its host, newest first. None
+/// is missing since `began`. `host` and `state` are the present values.
 pub(crate) fn periods(
     changes: &[Arc<Change>],
     began: Moment,
@@ -35,16 +28,15 @@ pub(crate) fn periods(
     state: State,
 ) -> Vec<Period> {
     let mut host = Some(host);
-    let mut own = Own::In(state);
+    let mut own = Some(state);
     let mut periods = Vec::new();
 
-    for (at, change) in changes.iter().enumerate() {
+    for (at, change) in changes.iter().enumerate().take_while(|(_, change)| change.at >= began) {
         let period = Period { since: change.at, health: health(host, own) };
-        let older = &changes[at + 1..];
-        if host_after(change).is_some() {
-            host = host_before(change, older);
-        } else if own_after(change, label).is_some() {
-            own = own_before(change, older, label);
+        if is_of_host(&change.what) {
+            host = host_before(change, &changes[at + 1..]);
+        } else if let Some(before) = own_before(change, label) {
+            own = before;
         } else {
             continue;
         }
@@ -63,51 +55,40 @@ pub(crate) fn periods(
     periods
 }
 
-fn health(host: Option<Health>, own: Own) -> Option<Health> {
+/// `own` is `None` while the host did not have the instance.
+fn health(host: Option<Health>, own: Option<State>) -> Option<Health> {
     match own {
-        Own::In(state) => Some(host?.with(state)),
-        Own::Absent => Some(Health::Gone),
-        Own::Unknown => host.filter(|host| *host != Health::Healthy),
+        Some(state) => Some(host?.with(state)),
+        None => Some(Health::Gone),
     }
 }
 
-/// `None` if the change does not concern the whole host.
-fn host_after(change: &Change) -> Option<Health> {
-    match &change.what {
-        ChangeKind::Joined | ChangeKind::InService => Some(Health::Healthy),
-        ChangeKind::OutOfService(why) => Some(health_while_out(why)),
-        ChangeKind::Failed => Some(Health::Failed),
-        ChangeKind::ShutDown | ChangeKind::Left | ChangeKind::Reaped => Some(Health::Gone),
-        ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Tags | ChangeKind::Services(_) => None,
-    }
+fn is_of_host(what: &ChangeKind) -> bool {
+    !matches!(what, ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Tags | ChangeKind::Services(_))
 }
 
+/// The health of the host before a change; `None` if it is unknown.
 fn host_before(change: &Change, older: &[Arc<Change>]) -> Option<Health> {
-    let recorded = older.iter().find_map(|change| host_after(change));
-    match change.before {
-        // `before` comes from the host's tags, which do not show that it had failed before a `force-leave`.
-        Before::Host(health) if recorded != Some(Health::Failed) => Some(health),
-        _ => recorded,
+    // The tag does not show that the host had failed or left.
+    let previous = older.iter().map(|change| &change.what).find(|what| is_of_host(what));
+    match (previous, &change.before) {
+        (Some(ChangeKind::Failed), _) => Some(Health::Failed),
+        (Some(ChangeKind::ShutDown | ChangeKind::Left | ChangeKind::Reaped), _) => Some(Health::Gone),
+        (_, Before::Host(None)) => Some(Health::Healthy),
+        (_, Before::Host(Some(why))) if OutOfService::parse(why).is_drained() => Some(Health::Drained),
+        (_, Before::Host(Some(_))) => Some(Health::Out),
+        (_, Before::Unknown | Before::Instances(_)) => None,
     }
 }
 
-/// `None` if the change does not name the instance.
-fn own_after(change: &Change, label: &str) -> Option<Own> {
-    let ChangeKind::Services(states) = &change.what else { return None };
-    find(states, label)
-}
-
-fn own_before(change: &Change, older: &[Arc<Change>], label: &str) -> Own {
-    let known = match &change.before {
-        Before::Instances(states) => find(states, label),
-        _ => older.iter().find_map(|change| own_after(change, label)),
-    };
-    known.unwrap_or(Own::Unknown)
-}
-
-fn find(states: &[(String, Option<State>)], label: &str) -> Option<Own> {
-    let (_, state) = states.iter().find(|(other, _)| other == label)?;
-    Some(state.map_or(Own::Absent, Own::In))
+/// The instance's own state before a change, if the change concerns it.
+#[expect(
+    clippy::option_option,
+    reason = "the inner value is the history's state, which a new instance lacks"
+)]
+fn own_before(change: &Change, label: &str) -> Option<Option<State>> {
+    let Before::Instances(states) = &change.before else { return None };
+    states.iter().find(|(other, _)| other == label).map(|(_, state)| *state)
 }
 
 #[cfg(test)]
@@ -116,12 +97,11 @@ mod tests {
     use Health::{Drained, Failed, Gone, Healthy, Unhealthy};
     use villein_core::time::Instant;
 
-    fn states(label: &str, state: Option<State>) -> Vec<(String, Option<State>)> {
-        vec![(label.to_owned(), state)]
-    }
-
-    fn reported(label: &str, state: State) -> ChangeKind {
-        ChangeKind::Services(states(label, Some(state)))
+    fn reported(label: &str, before: Option<State>, after: State) -> (ChangeKind, Before) {
+        (
+            ChangeKind::Services(vec![(label.to_owned(), Some(after))]),
+            Before::Instances(vec![(label.to_owned(), before)]),
+        )
     }
 
     /// The timeline of a healthy `web` after these changes, which happen at the times 1, 2 and so on.
@@ -138,32 +118,35 @@ mod tests {
 
     #[test]
     fn timeline_without_own_changes_is_one_period() {
-        assert_eq!(timeline(vec![(reported("db", State::Ill), Before::Unknown)]), [(0, Some(Healthy))]);
+        assert_eq!(timeline(vec![reported("db", None, State::Ill)]), [(0, Some(Healthy))]);
     }
 
     #[test]
     fn timeline_combines_the_instance_and_its_host() {
+        let drained = Before::Host(Some("drained".into()));
         let changes = vec![
-            (reported("web", State::Ill), Before::Instances(states("web", None))),
-            (ChangeKind::OutOfService("drained".into()), Before::Host(Healthy)),
-            (reported("web", State::Well), Before::Instances(states("web", Some(State::Ill)))),
-            (ChangeKind::Failed, Before::Host(Drained)),
-            (ChangeKind::Left, Before::Host(Drained)),
+            reported("web", None, State::Ill),
+            (ChangeKind::OutOfService("drained".into()), Before::Host(None)),
+            reported("web", Some(State::Ill), State::Well),
+            (ChangeKind::Failed, drained.clone()),
+            (ChangeKind::Left, drained.clone()),
             (ChangeKind::Joined, Before::Unknown),
+            (ChangeKind::InService, drained),
         ];
-        let expected = [(0, Gone), (1, Unhealthy), (2, Drained), (4, Failed), (5, Gone), (6, Healthy)];
+        let expected =
+            [(0, Gone), (1, Unhealthy), (2, Drained), (4, Failed), (5, Gone), (6, Drained), (7, Healthy)];
         assert_eq!(timeline(changes), expected.map(|(time, health)| (time, Some(health))));
     }
 
     #[test]
-    fn timeline_before_the_first_restored_change_is_unknown() {
-        let changes = [State::Ill, State::Well].map(|state| (reported("web", state), Before::Unknown));
-        assert_eq!(timeline(changes.into()), [(0, None), (1, Some(Unhealthy)), (2, Some(Healthy))]);
+    fn timeline_before_the_first_join_is_unknown() {
+        assert_eq!(timeline(vec![(ChangeKind::Joined, Before::Unknown)]), [(0, None), (1, Some(Healthy))]);
     }
 
     #[test]
     fn timeline_beyond_the_limit_keeps_the_latest() {
-        let flap = [State::Ill, State::Well].map(|state| (reported("web", state), Before::Unknown));
+        let flap =
+            [reported("web", Some(State::Well), State::Ill), reported("web", Some(State::Ill), State::Well)];
         let periods = timeline(flap.into_iter().cycle().take(2 * HISTORY_SHOWN).collect());
         assert_eq!((periods.len(), periods[0].0), (HISTORY_SHOWN, HISTORY_SHOWN as u128 + 1));
     }

@@ -96,6 +96,7 @@ mod tests {
     use super::*;
     use crate::model::service::State;
     use crate::model::service::provider::tests::provider;
+    use crate::ops::status::history::Before;
     use villein_core::time::Instant;
 
     fn reported(label: &str, state: Option<State>) -> ChangeKind {
@@ -106,7 +107,12 @@ mod tests {
     fn changes_after(events: Vec<(&str, ChangeKind)>) -> Vec<String> {
         let clock = Clock { now: Instant::ORIGIN, unix_seconds: 0, offset_seconds: 0 };
         let mut history = History::default();
-        history.restore(events.into_iter().rev().map(|(host, what)| (clock.now.into(), host.into(), what)));
+        history.restore(events.into_iter().rev().map(|(host, what)| Change {
+            at: clock.now.into(),
+            name: host.into(),
+            what,
+            before: Before::Unknown,
+        }));
 
         let traces = changes(b"web", &history, &Services::default(), clock);
         traces.iter().map(|trace| format!("{} {}", trace.by, trace.kind)).collect()

@@ -44,7 +44,7 @@ pub(super) struct Instances {
     selection: Selection,
     sorted: ByService,
     changes: InstanceChanges,
-    /// The beginning of the time that `changes` covers.
+    /// The beginning of the time that `changes` covers completely.
     began: Moment,
     reasons: Reasons,
     clock: Clock,
@@ -104,7 +104,7 @@ impl Selection {
             selection: self.clone(),
             sorted: ByService::new(self.providers(cx.services)),
             changes: view.history.instance_changes(cx.clock.now),
-            began: view.history.began(cx.clock.now),
+            began: view.history.observed_since(cx.clock.now).unwrap_or(cx.clock.now.into()),
             reasons: status.map(|status| Reasons::new(&status.faults)).unwrap_or_default(),
             clock: cx.clock,
         }))

@@ -14,7 +14,8 @@ function readUrl() {
   $("service-words").value = query.get("service") ?? "";
   $("instance-words").value = "";
   const [kind, prefix] = Object.entries(PREFIXES).find(([, known]) => location.hash.startsWith(known)) ?? ["host", "#"];
-  let name = location.hash.slice(prefix.length);
+  // A shortened link, such as #/services, leads to the overview.
+  let name = kind === "host" && location.hash.startsWith("#/") ? "" : location.hash.slice(prefix.length);
   try {
     name = decodeURIComponent(name);
   } catch { /* A name with a bare % is taken literally. */ }

@@ -121,7 +121,8 @@ function drawInstances(all, limit, where = "") {
       settings: cluster.checks.get(instance.key)?.settings, segments: history && daySegments(history),
     };
   };
-  fillList($("instances"), instances, instanceRow, { limit, prepare, empty: all.length ? "No instance matches the search." : "No instances." });
+  const empty = all.length ? "No instance matches the search." : catalog.isLoaded ? "No instances." : catalog.error || "Loading…";
+  fillList($("instances"), instances, instanceRow, { limit, prepare, empty });
   $("shared-tags").hidden = !shared.length;
   fill($("shared-tags"), [shared], () =>
     [make("b", "", "Tags of all rows above "), make("span", "chips", shared.map((tag) => make("span", "chip tag", untrusted(tag))))]);

@@ -63,7 +63,7 @@ function drawActivity() {
   $("notes-card").hidden = !notes.length;
   fillList($("notes"), notes, (note) => make("li", "", sentence(note)), { limit: 5 });
   fillList($("changes"), changes, (change) => timedItem(change.time, sentence(change)),
-    { limit: 12, prepare: withMinute, empty: "No changes." });
+    { limit: 12, prepare: withMinute, empty: cluster.status ? "No changes." : "Loading…" });
   $("events-card").hidden = !cluster.events.length;
   fillList($("events"), cluster.events, ({ time, kind, name, payload }) =>
     timedItem(time, [make("span", "quiet", `${kind} `), make("b", "", untrusted(name)), " ", untrusted(truncate(payload ?? "", 200))]),
