@@ -32,7 +32,8 @@ const NATIVE: [(Right, &str, &str); 5] = [
     (
         Right::Read,
         "GET",
-        "/metrics /v1/info /v1/coordinates /v1/duties /v1/voters /v1/status /v1/members /v1/targets /v1/services /v1/services/x /v1/events",
+        "/metrics /v1/info /v1/coordinates /v1/duties /v1/voters /v1/status /v1/members /v1/targets /v1/services /v1/services/x /v1/events \
+         /v1/releases /v1/duties/x /v1/problems/x",
     ),
     (Right::Register, "PUT", "/v1/instances/x"),
     (Right::Register, "DELETE", "/v1/instances/x"),
@@ -76,7 +77,8 @@ const CALLERS: [(&str, &str); 5] = [
 fn paths(source: &str, function: &str) -> BTreeSet<String> {
     let (_, body) = source.split_once(&format!("fn {function}(")).expect("the function exists");
     let (body, _) = body.split_once("\n}\n").expect("it ends");
-    let arms = body.lines().filter(|line| line.starts_with("        [") && !line.contains("[.., "));
+    let is_pattern = |line: &str| line.starts_with("        [") || line.starts_with("        | [");
+    let arms = body.lines().filter(|line| is_pattern(line) && !line.contains("[.., "));
     let pattern = Regex::new(r"\[([^\]]*)\]").expect("it is valid");
 
     let mut all = BTreeSet::new();
