@@ -3,7 +3,7 @@
 
 mod safe;
 
-use std::io::Write;
+use std::io::{self, IsTerminal, Write};
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -32,6 +32,9 @@ const UNASKED: Duration = Duration::from_secs(3);
 
 /// Time for the agent to find a container that has only just been started.
 const DISCOVERY: Duration = Duration::from_secs(2);
+
+/// Time that the load balancers of a healthy site may need to apply a change. Until then, a pipe hears nothing of them.
+const USUAL_WAIT: Duration = Duration::from_secs(10);
 
 /// Obstacles that a slow drain names while it waits.
 const REMINDER_LINES: usize = 5;
@@ -134,7 +137,7 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
         let change = if compares { Change::of(&order, &mut client)? } else { Change::Needed };
         has_changed |= change == Change::Needed;
 
-        let _reminder = agent.takes_looks.then(|| remind(args, &order));
+        let _reminder = agent.takes_looks.then(|| remind(args, &order, &agent.host));
         let ending = drain_one(&mut client, &order, change, &agent, reservation.as_ref(), out);
         unconfirmed.extend(ending.inspect_err(|_| safe::release(&mut client, reservation.as_ref()))?);
     }
@@ -150,19 +153,31 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
 }
 
 /// Says what a slow drain waits for. A second barrier that ends at once shares the answers of the first.
-fn remind(args: &DrainArgs, order: &Order) -> Reminder {
+fn remind(args: &DrainArgs, order: &Order, host: &str) -> Reminder {
     let (rpc, barrier) = (args.rpc.clone(), order.barrier());
-    let describe = move || {
+    let blockers = move || {
         let mut client = connect_quietly_with(&rpc, OwnerCheck::ForToken)?;
-        let request = AwaitDrain { timeout: 0, unasked: false, ..barrier.into() };
-        let findings: Vec<Finding> = call(&mut client, &AnyRequest::AwaitDrain(request)).ok()?;
-        let blockers = findings.iter().filter(|finding| finding.weight.is_empty());
-        let lines: String = blockers.take(REMINDER_LINES).map(line).collect();
-        (!lines.is_empty()).then(|| format!("Waiting for:{lines}"))
+        let request = AwaitDrain { timeout: 0, unasked: false, ..barrier.clone().into() };
+        let mut findings: Vec<Finding> = call(&mut client, &AnyRequest::AwaitDrain(request)).ok()?;
+        findings.retain(|finding| finding.weight.is_empty());
+        Some(findings)
     };
+    if !order.off || io::stderr().is_terminal() {
+        return Reminder::new(move || waiting_for(&blockers()?));
+    }
 
     // A deployment that ends its drain waits for a broken release until the timeout, and its log must say so.
-    if order.off { Reminder::also_in_pipe(describe) } else { Reminder::new(describe) }
+    let host = host.to_owned();
+    Reminder::also_in_pipe(move |waited| {
+        let mut blockers = blockers()?;
+        blockers.retain(|blocker| waited >= USUAL_WAIT || escape::line(&blocker.node) == host);
+        waiting_for(&blockers)
+    })
+}
+
+fn waiting_for(blockers: &[Finding]) -> Option<String> {
+    let lines: String = blockers.iter().take(REMINDER_LINES).map(line).collect();
+    (!lines.is_empty()).then(|| format!("Waiting for:{lines}"))
 }
 
 /// An indented line that continues a message.
@@ -311,7 +326,7 @@ fn warn_of_duties(args: &DrainArgs, agent: &Agent) {
 
 /// Performs one order for another command, and prints only warnings.
 pub(super) fn quietly(client: &mut Client, order: &Order) -> Outcome {
-    drain_one(client, order, Change::Needed, &Agent::unknown(true), None, &mut std::io::sink())?
+    drain_one(client, order, Change::Needed, &Agent::unknown(true), None, &mut io::sink())?
         .map_or(Ok(()), |why| Err(Failure::Message(why.into())))
 }
 
@@ -325,7 +340,7 @@ pub(super) fn quietly_if_safe(client: &mut Client, orders: &[Order]) -> Result<b
 
     let agent = Agent::unknown(true);
     let first_error = orders.iter().find_map(|order| {
-        drain_one(client, order, Change::Needed, &agent, Some(&reservation), &mut std::io::sink()).transpose()
+        drain_one(client, order, Change::Needed, &agent, Some(&reservation), &mut io::sink()).transpose()
     });
     safe::release(client, Some(&reservation));
 

@@ -77,7 +77,13 @@ impl Traefik {
 pub(super) fn drain(host: &Host, flags: &str) {
     machine::assert_quiet();
     let printed = villein(host, format!("drain -timeout=3m {flags}").trim_end());
-    assert_eq!((printed.status, &*printed.stderr), (Some(0), ""), "drain {flags}: {}", printed.stdout);
+
+    // On a slow machine, the end of a drain says what it waits for.
+    let is_reminder = |line: &str| line == "Waiting for:" || line.starts_with("  ");
+    assert!(
+        printed.status == Some(0) && printed.stderr.lines().all(is_reminder),
+        "drain {flags}: {printed:?}"
+    );
 }
 
 /// Starts a web server that answers with its name, and returns its port.

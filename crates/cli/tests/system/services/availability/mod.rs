@@ -53,7 +53,8 @@ fn restart(site: &Site, moment: &str, (restarted, running): (&[&str], &[&str]), 
 fn deploy(site: &Site, moment: &str, servers: &[&str]) {
     assert_nothing_is_lost(&during(moment, (site.address(), "web1"), || {
         let printed = site.on("lb", deployment());
-        let deployed: Vec<&str> = printed.lines().filter_map(|line| line.strip_suffix(':')).collect();
+        let headings = printed.lines().filter(|line| !line.starts_with(' '));
+        let deployed: Vec<&str> = headings.filter_map(|line| line.strip_suffix(':')).collect();
         assert_eq!(deployed, servers, "{printed}");
     }));
 }
