@@ -29,6 +29,11 @@ pub(super) struct FailureReporter {
 }
 
 impl FailureReporter {
+    /// Whether recent failures may be due to a partition of this node.
+    pub(super) fn was_partitioned(&self, now: Instant) -> bool {
+        now < self.partitioned_until
+    }
+
     /// Records that a node was found. After a partition the others need some time to come back too.
     pub(super) fn on_contact(&mut self, now: Instant) {
         self.partitioned_until = self.partitioned_until.min(now + limits::RESTART);
@@ -55,7 +60,7 @@ impl Serf {
         if !self.settings.knows_absences {
             return FailureReport::default();
         }
-        let is_reliable = self.awaited() == 0 && now >= self.failure_reporter.partitioned_until;
+        let is_reliable = self.awaited() == 0 && !self.failure_reporter.was_partitioned(now);
         // A member that has failed according to the snapshot may have come back since, and be restarting now.
         let uptime = now.since(self.failure_reporter.recalled);
         let is_current = |name: &[u8]| {

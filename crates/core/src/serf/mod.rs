@@ -33,6 +33,7 @@ mod leaving;
 mod member_changes;
 mod members;
 mod missed_absences;
+mod missed_leaves;
 mod outgoing_queries;
 mod presence;
 mod query_targets;
@@ -85,6 +86,7 @@ use leaving::Leaving;
 use members::MemberSnapshot;
 pub(crate) use members::Members;
 use missed_absences::MissedAbsences;
+use missed_leaves::MissedLeaves;
 use outgoing_queries::OutgoingQueries;
 use presence::Source;
 use reaping::Pruning;
@@ -134,6 +136,8 @@ enum Due {
     Absence,
     /// Absences of members that have just gone should have arrived.
     MissedAbsences,
+    /// The next comparison with a member that may know that a failed one has left.
+    MissedLeaves,
     /// The next members that are told of this node's absence.
     Departure,
     /// The next probes of the members that are still awaited.
@@ -177,6 +181,7 @@ pub(crate) struct Serf {
     leaving: Leaving,
     absences: Absences,
     missed_absences: MissedAbsences,
+    missed_leaves: MissedLeaves,
     /// The absence that this node has announced.
     departure: Option<Departure>,
     pruning: Pruning,
@@ -236,6 +241,7 @@ impl Serf {
             leaving: Leaving::new(),
             absences: Absences::default(),
             missed_absences: MissedAbsences::default(),
+            missed_leaves: MissedLeaves::default(),
             departure: None,
             pruning: Pruning::new(),
             sequence: Sequence::default(),
@@ -324,13 +330,18 @@ impl Serf {
     pub(crate) fn on_notice(&mut self, notice: Notice, swim: &mut Swim, cx: &mut Cx<'_>) {
         match notice {
             Notice::Joined(node) => {
+                if self.failure_reporter.was_partitioned(cx.now) {
+                    self.doubt_failures(cx.now);
+                }
                 self.failure_reporter.on_contact(cx.now);
                 swim.forget_key_mismatch(swim.table().get(node).identity.socket_addr().ip());
                 self.on_joined(&swim.table().get(node).identity, cx);
             }
             Notice::Gone(node) => {
-                self.check_for_partition(swim.table().get(node).state, swim, cx.now);
-                self.on_lost(&swim.table().get(node).identity, cx);
+                let lost = swim.table().get(node);
+                self.check_for_partition(lost.state, swim, cx.now);
+                self.on_lost(&lost.identity, cx);
+                self.check_for_missed_leave(lost.identity.name(), lost.state, cx.now);
                 self.end_waits_if_alone(swim, cx);
             }
             Notice::Updated(node) => self.on_updated(&swim.table().get(node).identity, cx),
@@ -389,6 +400,7 @@ impl Serf {
                 Due::Rotation => self.rotate_on(swim, cx),
                 Due::Absence => self.on_absence_due(swim, cx),
                 Due::MissedAbsences => self.on_missed_absences_due(cx),
+                Due::MissedLeaves => self.on_missed_leaves_due(swim, cx),
                 Due::GiveUp => self.give_up_all(cx),
                 Due::Sweep => self.on_sweep_due(swim, cx),
                 Due::Inquiry => self.on_inquiry_due(swim, cx),

@@ -114,3 +114,29 @@ fn a_live_node_survives_being_declared_left() {
     let pruned = Command::ForceLeave { name: text("node2"), prune: true };
     assert_eq!(lab.command(0, pruned), Reply::Failed(CommandError::MemberAlive(text("node2"))));
 }
+
+#[test]
+fn a_leave_during_a_partition_is_learnt_from_the_only_member_that_remembers_it() {
+    for witness in 1..4 {
+        let mut lab = Lab::cluster(5);
+        lab.unplug(0);
+        lab.run_until("node0 is alone", Duration::from_mins(2), |lab| {
+            lab.statuses(0).values().filter(|status| **status == Status::Failed).count() == 4
+        });
+        assert_eq!(lab.command(4, Command::Leave), Reply::Done);
+        lab.kill(4);
+        lab.run_for(Duration::from_mins(2));
+        for forgetful in (1..4).filter(|index| *index != witness) {
+            lab.kill(forgetful);
+            let again = lab.add(crate::lab::config(&format!("node{forgetful}"), forgetful));
+            lab.join(again, &[witness]);
+        }
+
+        lab.plug_in(0);
+        lab.run_until("node0 has found the witness", Duration::from_mins(10), |lab| {
+            lab.status(0, &format!("node{witness}")) == Status::Alive
+        });
+        lab.run_for(Duration::from_secs(6));
+        assert_eq!(lab.status(0, "node4"), Status::Left, "with node{witness} as the witness");
+    }
+}

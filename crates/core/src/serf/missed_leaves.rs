@@ -1,0 +1,54 @@
+//! A node that has missed a leave intent shows the member as failed, which is a false alarm (native.md 10).
+//!
+//! Probes do not reveal that, because their views omit the members that are gone. Periodic exchanges would take minutes. So a
+//! node that has a reason to doubt its failures compares with a few members in turn: some may have restarted, and forgotten the leave.
+//!
+//! The invariant: a node that has lost no packet starts no comparison here, however many members fail.
+
+use super::{Due, Serf};
+use crate::cx::Cx;
+use crate::limits;
+use crate::member::Status;
+use crate::swim::{State, Swim};
+use crate::time::Instant;
+
+/// Members that are asked after each doubt.
+const ASKED: usize = 5;
+
+#[derive(Debug, Default)]
+pub(super) struct MissedLeaves {
+    remaining: usize,
+    /// Selects the next member to ask.
+    turn: Option<usize>,
+}
+
+impl Serf {
+    /// Handles a member that has just gone into this `state` of the membership layer. One that left has sent an intent before.
+    pub(super) fn check_for_missed_leave(&mut self, name: &[u8], state: State, now: Instant) {
+        if state == State::Left && matches!(self.members.plain(name), Status::Alive | Status::Failed) {
+            self.doubt_failures(now);
+        }
+    }
+
+    /// Each doubt postpones the comparisons. They would be large while the members are still returning after a partition.
+    pub(super) fn doubt_failures(&mut self, now: Instant) {
+        if self.settings.knows_absences {
+            self.missed_leaves.remaining = ASKED;
+            self.timers.set(Due::MissedLeaves, now + self.settings.probe_interval);
+        }
+    }
+
+    pub(super) fn on_missed_leaves_due(&mut self, swim: &mut Swim, cx: &mut Cx<'_>) {
+        // The time runs on without a failed member too, because `missed_absences` may still hold one back.
+        if self.members.failed().len() > 0 && self.leaving.is_here() {
+            let turn = self.missed_leaves.turn.get_or_insert_with(|| cx.rng.below(limits::NODES));
+            *turn += 1;
+            swim.compare_in_turn(*turn, cx);
+        }
+
+        self.missed_leaves.remaining -= 1;
+        if self.missed_leaves.remaining > 0 {
+            self.timers.set(Due::MissedLeaves, cx.now + self.settings.probe_interval);
+        }
+    }
+}
