@@ -49,6 +49,8 @@ pub(crate) enum Cause {
     CheckFails,
     /// A command has failed or has exited at once, or the guard is frozen.
     CommandFails,
+    /// A command has failed, and this host leads again. The guard reports the failure until the work has run for a while.
+    OnProbation,
     /// The guard cannot stop what it has started, and keeps the lease.
     Stuck,
 }
@@ -75,9 +77,11 @@ impl<'a> Report<'a> {
         for state in self.0.guards.states().filter(|state| state.state != Ability::Able) {
             let is_stuck = state.state == Ability::Stuck
                 || all.get(&state.name).is_some_and(|other| other.cause == Cause::Stuck);
+            let leads = matches!(self.leases().get(&state.name), Some(LeaseState::Held(_)));
             let cause = match () {
                 () if is_stuck => Cause::Stuck,
                 () if super::guard::is_check_failure(&state.why) => Cause::CheckFails,
+                () if leads && state.state == Ability::Unable => Cause::OnProbation,
                 () => Cause::CommandFails,
             };
             all.insert(&state.name, Blocked { cause, why: &state.why });

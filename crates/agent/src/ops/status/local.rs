@@ -316,14 +316,15 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     }
     all.extend(view.features.duties.report().blocked().into_iter().map(|(name, Blocked { cause, why })| {
         let (name, why) = (name.to_string(), escape::line(why));
-        let severity = match cause {
+        let (severity, what) = match cause {
             Cause::Stuck => return duties::stuck(&name, &why),
             // The check of a duty may be meant to choose among hosts. If none is left, the duty has a problem of its own.
-            Cause::CheckFails => Severity::Info,
-            Cause::CommandFails => Severity::Warning,
+            Cause::CheckFails => (Severity::Info, "cannot run"),
+            Cause::CommandFails => (Severity::Warning, "cannot run"),
+            Cause::OnProbation => (Severity::Warning, "has recently failed"),
         };
         let remedy = remedy::blocked_duty();
-        Problem::new(Code::DutyCannotRun, "cannot run", remedy).with_severity(severity).of(name).because(&why)
+        Problem::new(Code::DutyCannotRun, what, remedy).with_severity(severity).of(name).because(&why)
     }));
     all
 }

@@ -551,6 +551,16 @@ pub(crate) const FAULTS: &[Row] = &[
         &["DutyOnNobody"],
     ),
     (
+        "a duty leads again after a failure",
+        || {
+            after(with_duty(VOTERS), 2, |all| {
+                guard_reports(all, 1, Ability::Unable, "its leader check failed")
+            })
+        },
+        "1 warning. All 6 hosts are alive.\nvip | on web2: has recently failed: its leader check failed\nDuties: vip on web2",
+        &["HostFault"],
+    ),
+    (
         "a stuck duty",
         || after(with_duty(VOTERS), 2, |all| guard_reports(all, 1, Ability::Stuck, "its stop has failed")),
         "1 critical problem. All 6 hosts are alive.\nvip | on web2: stuck on this host: its stop has failed\nDuties: vip on web2",
