@@ -7,7 +7,7 @@
 //! `villein-rpc` implements the wire format.
 //!
 //! Invariant of all commands: their output and exit status are those of the reference program (cli.md), except where
-//! cli.md 7 names a compatible improvement.
+//! cli.md 7 or serf-compatibility.md names a compatible improvement.
 //!
 //! ```
 //! assert_eq!(villein_cli::run(&["villein".into(), "version".into()]), 0);

@@ -69,7 +69,7 @@ metrics! {
     ProbeNode => Sample, "memberlist.probeNode";
     /// Milliseconds from the start to the end of an exchange of states that this node began.
     PushPullNode => Sample, "memberlist.pushPullNode";
-    /// Milliseconds of one tick of gossip.
+    /// One sample for each tick of gossip. Its value is always 0, because the core does not time computation.
     Gossip => Sample, "memberlist.gossip";
     /// Bytes of a received message of the Serf layer.
     MsgsReceived => Sample, "serf.msgs.received";

@@ -1,4 +1,4 @@
-//! Pastes the commands of a page's `console` blocks into a shell, and compares what it prints with the page.
+//! Runs the `console` blocks of a page in a shell, and compares the output with the page.
 //!
 //! Times, IDs and the width of columns may differ, and a line with only `…` stands for any lines. The shell is the first
 //! process of its own PID namespace, so everything that a page starts ends with it.

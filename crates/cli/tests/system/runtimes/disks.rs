@@ -1,5 +1,5 @@
 //! Full, read-only and shared disks. An agent reports what it cannot store and keeps running, and what it has stored is
-//! intact (agent.md 13 to 15, 20.3).
+//! intact (agent.md 13 to 15, 20.7).
 
 use crate::harness::{available, exists, on_every_runtime};
 use crate::support::host::{Host, succeeds};
