@@ -269,6 +269,7 @@ impl Health {
         for check in self.all_checks() {
             has_changed |= check.on_child(id, status, output, cx);
         }
+        spread::note_overlaps(self.all_checks(), cx.clock.now);
         if has_changed {
             self.publish(cx);
         }
@@ -461,7 +462,7 @@ impl Health {
             has_changed |= check.on_tick(may_run, is_awaited, &mut self.listeners, cx);
             places -= usize::from(check.is_rationed());
         }
-        spread::note_overlaps(self.all_checks());
+        spread::note_overlaps(self.all_checks(), cx.clock.now);
         if may_run {
             self.listeners.refresh(cx);
         }

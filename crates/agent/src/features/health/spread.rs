@@ -5,7 +5,8 @@
 
 use super::check::Check;
 use crate::limits::{
-    CHECK_CONTENDED, CHECK_FIRST_BURST, CHECK_FIRST_GAP, CHECK_FIRST_RUNS, CHECK_PHASE_STEP,
+    CHECK_CONTENDED, CHECK_FIRST_BURST, CHECK_FIRST_GAP, CHECK_FIRST_RUNS, CHECK_OVERLAP_SHARE,
+    CHECK_PHASE_STEP,
 };
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::SortedSet;
@@ -32,8 +33,10 @@ impl Slot {
 pub(super) struct Contention {
     /// When the latest run began.
     started: Instant,
-    /// Whether another check has run meanwhile.
-    has_overlapped: bool,
+    /// Time for which other checks have run beside it, apart from the present overlap.
+    overlap: Duration,
+    /// Set while another check runs.
+    overlaps_since: Option<Instant>,
     /// Whether a first run was discarded already. A second timeout counts, so that a hung service still fails.
     has_repeated: bool,
     /// No run begins earlier.
@@ -43,12 +46,17 @@ pub(super) struct Contention {
 impl Contention {
     pub(super) fn on_start(&mut self, now: Instant) {
         self.started = now;
-        self.has_overlapped = false;
+        self.overlap = Duration::ZERO;
+        self.overlaps_since = None;
     }
 
-    /// Whether the run that ends now has used up its time beside other checks.
+    fn total_overlap(&self, now: Instant) -> Duration {
+        self.overlap + self.overlaps_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// Whether the run that ends now may have used up its time behind other checks. Quick ones cannot have held it up.
     pub(super) fn explains_timeout(&self, timeout: Duration, now: Instant) -> bool {
-        self.has_overlapped && now.since(self.started) >= timeout
+        now.since(self.started) >= timeout && self.total_overlap(now) >= timeout / CHECK_OVERLAP_SHARE
     }
 
     /// Has a first run repeated, after the server has worked off all first runs. Returns false if that was done before.
@@ -75,13 +83,14 @@ impl Contention {
     }
 }
 
-/// Takes note of the checks that run at the same time.
-pub(super) fn note_overlaps<'a>(checks: impl Iterator<Item = &'a mut Check>) {
+/// Takes note of the checks that run at the same time. Call it after runs have begun or ended.
+pub(super) fn note_overlaps<'a>(checks: impl Iterator<Item = &'a mut Check>, now: Instant) {
     let mut running = checks.filter(|check| check.loads_a_server());
-    if let (Some(first), Some(second)) = (running.next(), running.next()) {
-        for check in [first, second].into_iter().chain(running) {
-            check.contention.has_overlapped = true;
-        }
+    let (first, second) = (running.next(), running.next());
+    let since = second.is_some().then_some(now);
+    for Check { contention, .. } in first.into_iter().chain(second).chain(running) {
+        contention.overlap = contention.total_overlap(now);
+        contention.overlaps_since = since;
     }
 }
 

@@ -151,6 +151,22 @@ fn first_runs_that_time_out_behind_each_other_fail_no_check() {
 }
 
 #[test]
+fn first_run_that_hangs_beside_a_quick_check_counts() {
+    let mut config = with_impatient_checks();
+    config.checks.truncate(2);
+    let (mut health, mut test) = start(config, "");
+    health.handle(Input::Tick, &mut test.cx());
+    let ids: Vec<_> = test.spawned().into_iter().map(|(id, _)| id).collect();
+
+    for (id, time) in [(ids[1], Duration::from_millis(10)), (ids[0], TIMEOUT)] {
+        test.advance(time);
+        health.handle(Input::Tick, &mut test.cx());
+        health.handle(Input::Child(id, &ChildStatus::Exited(0), b""), &mut test.cx());
+    }
+    assert_eq!(health.report().unavailable().collect::<Vec<_>>(), [Reason::CheckFails("site0")]);
+}
+
+#[test]
 fn awaited_checks_do_not_keep_a_recovered_server_overloaded() {
     let (mut health, mut test) = start(with_impatient_checks(), "");
     health.handle(Input::Awaited(true), &mut test.cx());
