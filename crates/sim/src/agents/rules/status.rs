@@ -21,6 +21,13 @@ const MISSED: Duration = Duration::from_mins(9);
 /// Whether `status` must report a host as failed; `None` if no agent need know how it has ended.
 fn has_failed(world: &SiteWorld<'_>, host: &SiteHost) -> Option<bool> {
     let Some(absence) = &host.history.absence else { return Some(false) };
+
+    // The operator may have removed it with `force-leave`, on a host that has not told all others yet, or has forgotten that.
+    let mut removals = world.env.truth.forced_leaves.iter();
+    if removals.any(|(_, removed, at)| *removed == host.id && *at >= absence.time.start) {
+        return None;
+    }
+
     let witnesses = absence.witnesses.as_ref()?;
     let remembers = |(id, _): &(HostId, u64)| {
         let witness = &world.hosts[id.index()];

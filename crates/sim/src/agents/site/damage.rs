@@ -1,9 +1,9 @@
 //! Operations after which an agent knows less than its files or the other hosts do.
 
 use super::listeners::{Folded, Watcher};
-use super::machine::SNAPSHOT;
+use super::machine::{SNAPSHOT, proxy_file};
 use super::{Event, SiteWorld};
-use crate::agents::plan::{Operation, Step, host_named};
+use crate::agents::plan::{Operation, Service, Step, host_named};
 use crate::agents::planted::Fault;
 use crate::network::HostId;
 use villein_core::member::Status;
@@ -24,7 +24,9 @@ impl SiteWorld<'_> {
         self.operate_now(id, Operation::Isolate(pause + alone));
         let host = &mut self.hosts[id.index()];
         host.files.remove(&format!("{SNAPSHOT}.catalog"));
-        host.history.run_without_catalog = Some(host.run.number + 1);
+        // A load balancer without files has none to protect, and gets them from what its snapshot still has.
+        let has_files = host.files.contains_key(&proxy_file(Service::Web));
+        host.history.run_without_catalog = has_files.then_some(host.run.number + 1);
 
         // Only that file says which instances they were told of, so they must start their lists anew, as after a wipe.
         host.handled = Folded::default();

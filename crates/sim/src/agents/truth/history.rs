@@ -34,7 +34,7 @@ pub(in crate::agents) struct History {
     pub(super) missed_by: Vec<HostId>,
     /// Whether its agent has found no instances of its own on the disk, and so cannot tell a boot from a restart.
     pub(in crate::agents) has_blank_disk: bool,
-    /// The number of the run that starts, or has started, right after the loss of `SNAPSHOT.catalog`.
+    /// The number of the run that starts, or has started, right after the loss of `SNAPSHOT.catalog`, if its files have survived.
     pub(in crate::agents) run_without_catalog: Option<u64>,
     /// Whether its snapshot had no results of checks from this boot, as after a leave.
     pub(in crate::agents) lacks_results: bool,
