@@ -48,7 +48,7 @@ impl Output {
 
     pub(super) fn write(&mut self, bytes: &[u8], cx: &mut Cx<'_>) {
         if self.queue.is_empty() {
-            self.send(bytes, cx);
+            self.send(&[bytes], cx);
         } else {
             self.queued_bytes += bytes.len();
             self.queue.push_back(Part { bytes: bytes.to_vec(), list: None });
@@ -88,24 +88,24 @@ impl Output {
                 None => None,
             };
 
-            let mut bytes = std::mem::take(&mut part.bytes);
-            self.queued_bytes -= bytes.len();
-            bytes.extend_from_slice(piece.as_ref().map_or(&[], |piece| &piece.bytes));
-            if piece.is_none_or(|piece| piece.is_last)
+            let head = std::mem::take(&mut part.bytes);
+            self.queued_bytes -= head.len();
+            if piece.as_ref().is_none_or(|piece| piece.is_last)
                 && let Some(Part { list: Some(reader), .. }) = self.queue.pop_front()
             {
                 cx.buffers.release_snapshot(Conn::Rpc(self.conn), Some(reader.snapshot()));
             }
-            if !bytes.is_empty() {
-                self.send(&bytes, cx);
-            }
+            self.send(&[&head, piece.as_ref().map_or(&[], |piece| &piece.bytes)], cx);
         }
     }
 
-    fn send(&mut self, bytes: &[u8], cx: &mut Cx<'_>) {
+    /// The outbox joins the slices into one write.
+    fn send(&mut self, slices: &[&[u8]], cx: &mut Cx<'_>) {
         let was_below = self.in_flight < RPC_WINDOW_BYTES;
-        self.in_flight += bytes.len();
-        cx.out.write(Conn::Rpc(self.conn), bytes);
+        for bytes in slices.iter().filter(|bytes| !bytes.is_empty()) {
+            self.in_flight += bytes.len();
+            cx.out.write(Conn::Rpc(self.conn), bytes);
+        }
         if was_below && self.in_flight >= RPC_WINDOW_BYTES {
             cx.out.on(Conn::Rpc(self.conn), ConnOp::Drain);
         }
