@@ -50,6 +50,9 @@ pub(crate) const STORE_HOSTS_PAUSE: [Duration; 2] = [Duration::from_micros(250),
 /// First and longest pause of a host that looks for its voter list.
 pub(crate) const STORE_SEARCH: [Duration; 2] = [Duration::from_secs(1), Duration::from_mins(1)];
 
+/// Times that a host asks for the list even if it has no use for a store.
+pub(crate) const STORE_SEARCHES_MIN: u32 = 4;
+
 /// Time without a leader of the store that is a problem. An election takes 1.5 s at most, but may have to be repeated.
 pub(crate) const STORE_LEADERLESS: Duration = Duration::from_secs(5);
 

@@ -44,7 +44,7 @@ use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::ids::FileOwner;
 use crate::cx::request::{KvAsk, KvClient, RequestId};
 use crate::io::{Conn, Contents, FileContents, FileId, FileOp};
-use crate::limits::STORE_SEARCH;
+use crate::limits::{STORE_SEARCH, STORE_SEARCHES_MIN};
 use crate::model::encryption::Fault as ValueFault;
 use crate::model::shutdown::{Departure, Ending};
 use crate::model::voters::Voters;
@@ -135,6 +135,8 @@ pub(crate) struct Store {
     unseat_at: Option<Instant>,
     has_log: bool,
     search: Option<Search>,
+    /// Number of times that this agent has asked a member for the first list.
+    searches: u32,
     bootstrap: Option<Bootstrap>,
     is_departing: bool,
 }
@@ -212,6 +214,7 @@ impl Store {
             unseat_at: None,
             has_log: false,
             search: None,
+            searches: 0,
             bootstrap: None,
             is_departing: false,
         }
@@ -418,22 +421,25 @@ impl Store {
         }
     }
 
-    /// Asks members for the first list, if this host needs one. The voters send it only once a minute, and when they notice
-    /// a new member.
+    /// Asks members for the first list, for as long as this host needs one. The voters send it only once a minute, and when they
+    /// notice a new member. Any other host asks a few times, or its `status` would not know of a store whose voters are all down.
     fn search(&mut self, cx: &mut Cx<'_>) {
         let has_use = self.bootstrap.is_some()
             || cx.settings.lease_voters.is_empty()
                 && cx.settings.dynamic.duties_with_quorum().next().is_some();
+        let is_new = self.searches < STORE_SEARCHES_MIN && cx.node.keyring().is_some();
         let lacks_list = self
             .link
             .as_ref()
-            .is_some_and(|link| link.list().is_none() && (has_use || !link.allows_static_list()));
+            .is_some_and(|link| link.list().is_none() && (has_use || is_new || !link.allows_static_list()));
         let first = Search { due: cx.clock.now, pause: STORE_SEARCH[0] };
         self.search = (lacks_list && cx.node.others_live()).then(|| self.search.unwrap_or(first));
         let Some(Search { pause, .. }) = self.search.filter(|search| search.due <= cx.clock.now) else {
             return;
         };
         self.search = Some(Search { due: cx.clock.now + pause, pause: (pause * 2).min(STORE_SEARCH[1]) });
+        self.searches = self.searches.saturating_add(1);
+
         let mut others = hosts(cx);
         others.retain(|host| host.is_alive && *host.name != *cx.node.name());
         if let Some(host) = others.get(self.rng.below(others.len().max(1))) {
