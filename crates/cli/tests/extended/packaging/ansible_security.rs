@@ -71,7 +71,7 @@ fn all_options(control: &Control<'_>, signer: &str) -> Value {
         "villein_tls_client_ca": "{{ site_ca }}",
         "villein_hardening_grants": ["ReadWritePaths=/granted"],
         "villein_encrypted_prefixes": [{"prefix": "secret/"}],
-        "villein_kv_keys": [{"prefix": "secret/", "id": "a", "key": "MDEyMzQ1Njc4OWFiY2RlZg==", "encrypts": true}],
+        "villein_kv_keys": [{"prefix": "secret/", "id": "a", "key": "YW5vdGhlciBrZXksIDE2Qg==", "encrypts": true}],
     })
 }
 
