@@ -554,7 +554,7 @@ pub(crate) const FAULTS: &[Row] = &[
         "a duty leads again after a failure",
         || {
             after(with_duty(VOTERS), 2, |all| {
-                guard_reports(all, 1, Ability::Unable, "its leader check failed")
+                guard_reports(all, 1, Ability::Unable, "its leader check failed");
             })
         },
         "1 warning. All 6 hosts are alive.\nvip | on web2: has recently failed: its leader check failed\nDuties: vip on web2",
