@@ -372,7 +372,7 @@ pub const CHECK_FIRST_RUNS: Duration = Duration::from_secs(4);
 /// Longest time over which checks are spread that have timed out beside each other.
 pub(crate) const CHECK_CONTENDED: Duration = Duration::from_secs(10);
 
-/// Other checks explain a timeout only if they have run during one in so many parts of it.
+/// Other checks explain a timeout only if they have overlapped the run for at least the timeout divided by this.
 pub(crate) const CHECK_OVERLAP_SHARE: u32 = 4;
 
 /// The phases of checks are multiples of this, so that hundreds of checks share their wake-ups.

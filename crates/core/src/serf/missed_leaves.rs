@@ -1,9 +1,9 @@
-//! A node that has missed a leave intent shows the member as failed, which is a false alarm (native.md 10).
+//! A node that has missed a leave intent wrongly reports the member as failed (native.md 10).
 //!
 //! Probes do not reveal that, because their views omit the members that are gone. Periodic exchanges would take minutes. So a
 //! node that has a reason to doubt its failures compares with a few members in turn: some may have restarted, and forgotten the leave.
 //!
-//! The invariant: a node that has lost no packet starts no comparison here, however many members fail.
+//! The invariant: a failure alone starts no comparison here, or each one would cost every member several.
 
 use super::{Due, Serf};
 use crate::cx::Cx;

@@ -1,4 +1,4 @@
-//! Runs the `console` blocks of a page in a shell, and compares the output with the page.
+//! Runs the `console` blocks of a Markdown file in a shell, and compares their output with the documented one.
 //!
 //! Times, IDs and the width of columns may differ, and a line with only `…` stands for any lines. The shell is the first
 //! process of its own PID namespace, so everything that a page starts ends with it.
