@@ -213,6 +213,12 @@ impl Serf {
             && self.members.phase(name).is_open()
     }
 
+    /// Whether the member is restarting, and states do not say so. Then they must not list it as left either: without the
+    /// announcement, a reader would take the leave of the old process for a real one.
+    pub(super) fn withholds_restart(&self, name: &[u8]) -> bool {
+        self.has_restored_restart(name) && self.members.phase(name) == Phase::Restarting
+    }
+
     /// Takes a word if it is the latest one. `shutdown` is the phase in which a shutdown begins.
     pub(super) fn on_announcement(&mut self, absent: &Absent<'_>, shutdown: Phase, cx: &mut Cx<'_>) {
         let Absent { ltime, node, cause, within_ms } = *absent;
@@ -419,6 +425,7 @@ mod tests {
     use crate::identity::Identity;
     use crate::member::{Versions, WireAddr};
     use crate::wire::message::LeaveIntent;
+    use crate::wire::serf::decode_with_rest;
 
     const ANNOUNCED: u64 = 5;
 
@@ -460,8 +467,18 @@ mod tests {
             assert_eq!(serf.restarting().count(), 0, "the restart is not passed on");
             let status = serf.members.status(node);
             assert_eq!(serf.absence(node), (status == Status::Alive).then_some(Absence::Restarting));
+            assert_eq!(lists_a_leave(serf, cx.now), status == Status::Left, "the state agrees");
             status
         })
+    }
+
+    fn lists_a_leave(serf: &Serf, now: Instant) -> bool {
+        let mut bytes = Vec::new();
+        serf.encode_state(&Extent::Whole, now, &mut bytes);
+        let Ok((SerfMessage::PushPull(state), _)) = decode_with_rest(&bytes) else {
+            panic!("this is no state: {bytes:?}");
+        };
+        !state.left_members.is_empty()
     }
 
     #[test]

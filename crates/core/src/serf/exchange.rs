@@ -32,7 +32,9 @@ impl Serf {
         let wanted = || self.members.entries().filter(|(identity, _)| extent.holds(identity.name()));
         let status_ltimes =
             wanted().map(|(identity, entry)| (identity.name(), entry.status_ltime())).collect();
-        let left = wanted().filter(|(_, entry)| entry.is_listed_as_left());
+        let left = wanted().filter(|(identity, entry)| {
+            entry.is_listed_as_left() && !self.withholds_restart(identity.name())
+        });
         let is_wanted = self.events.wanted_in(extent);
         let mut ages = Vec::new();
         let slots = self.events.slots().filter_map(|slot| {
