@@ -73,6 +73,8 @@ pub(crate) struct Instances {
     is_exiting: bool,
     /// What the previous agent has left in the run directory, until the state file has been read.
     inherited_deadlines: Deadlines,
+    /// The deadlines of all that the state file may name. It lags behind while it cannot be written.
+    stored_deadlines: Deadlines,
     /// Clients that wait for a version of the state file.
     waiting: Vec<(Version, RequestId)>,
 }
@@ -294,6 +296,7 @@ impl Instances {
             .iter_mut()
             .for_each(|(id, one)| restore(&mut one.expires, deadlines.registrations.get(id)));
         self.checks_mut().for_each(|check| restore(&mut check.due, deadlines.checks.get(&check.spec.id)));
+        self.stored_deadlines = deadlines;
         self.announce_host_checks(cx);
         if !dropped.is_empty() {
             let text = format!("the reboot has dropped these registrations: {}", dropped.join(", "));
@@ -478,29 +481,37 @@ impl Instances {
     /// Takes the deadlines out of the state file, so that a heartbeat does not change it. If the run directory is lost in a
     /// crash, each TTL begins anew; outdated deadlines would end healthy instances.
     fn move_to_run_dir(&self, saved: &mut Saved, cx: &mut Cx<'_>) {
-        if saved.deadlines.is_empty() {
+        // An instance that has ended keeps its deadline until the state file has lost it, or a restart would revive it.
+        let mut all = self.stored_deadlines.clone();
+        all.extend(saved.deadlines.clone());
+        if all.is_empty() {
             return StateFile::Deadlines.remove(cx);
         }
-        StateFile::Deadlines.write(serde_json::to_vec(&saved.deadlines).expect("keys are strings"), cx);
+        StateFile::Deadlines.write(serde_json::to_vec(&all).expect("keys are strings"), cx);
 
         // At the exit, both files get them, because the run directory may be removed and the disk may be full.
         let is_ending = self.is_exiting || self.stops_for_good;
-        if !is_ending && StateFile::Deadlines.exists(cx) && !StateFile::Deadlines.has_failed(cx) {
+        let is_usable = StateFile::Deadlines.exists(cx) && !StateFile::Deadlines.has_failed(cx);
+        if !saved.deadlines.is_empty() && is_usable && !is_ending {
             saved.deadlines = Deadlines::default();
             saved.has_moved_deadlines = true;
+        }
+    }
+
+    fn deadlines(&self, cx: &Cx<'_>) -> Deadlines {
+        let due = |id: &String, countdown: Option<Countdown>| {
+            cx.uptime_origin().and(Some((id.clone(), countdown?.due)))
+        };
+        Deadlines {
+            registrations: self.registrations.iter().filter_map(|(id, one)| due(id, one.expires)).collect(),
+            checks: self.checks().filter_map(|check| due(&check.spec.id, check.due)).collect(),
         }
     }
 
     fn saved(&self, cx: &Cx<'_>) -> Saved {
         let specs =
             |checks: &[TimedCheck]| checks.iter().map(|check| check.saved(self.stops_for_good)).collect();
-        let due = |id: &String, countdown: Option<Countdown>| {
-            cx.uptime_origin().and(Some((id.clone(), countdown?.due)))
-        };
-        let deadlines = Deadlines {
-            registrations: self.registrations.iter().filter_map(|(id, one)| due(id, one.expires)).collect(),
-            checks: self.checks().filter_map(|check| due(&check.spec.id, check.due)).collect(),
-        };
+        let deadlines = self.deadlines(cx);
         Saved {
             registrations: self
                 .registrations
@@ -544,6 +555,11 @@ impl Instances {
             Some(Outcome::Read(file)) if matches!(self.phase, Phase::Reading(_)) => self.restore(file, cx),
             Some(Outcome::Written(written, result)) => {
                 self.is_unconfirmed &= result.is_err() || StateFile::Instances.is_busy(cx);
+                if StateFile::Instances.is_at_rest(cx) {
+                    self.stored_deadlines = self.deadlines(cx);
+                } else if result.is_ok() {
+                    self.stored_deadlines.extend(self.deadlines(cx));
+                }
                 for (_, client) in self.waiting.extract_if(.., |(version, _)| *version <= written) {
                     let response = match &result {
                         Ok(()) => Response::Done(Ok(())),

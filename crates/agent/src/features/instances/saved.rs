@@ -56,6 +56,12 @@ impl Deadlines {
     pub(super) fn is_empty(&self) -> bool {
         self.registrations.is_empty() && self.checks.is_empty()
     }
+
+    /// Adds the deadlines of `newer`, which replace those with the same IDs.
+    pub(super) fn extend(&mut self, newer: Deadlines) {
+        self.registrations.extend(newer.registrations);
+        self.checks.extend(newer.checks);
+    }
 }
 
 #[derive(Serialize, Deserialize)]
