@@ -111,8 +111,9 @@ pub(crate) struct StatusCollector {
     /// Time at which the other agents were last asked, and the earliest one for the next round.
     asked: Instant,
     next_round: Instant,
-    /// Revision of the duties' terms at that time, and the earliest time for a round once they have changed.
+    /// Revision of the duties' terms and the voters at that time, and the earliest time for a round once either has changed.
     terms: u64,
+    voters: Vec<Text>,
     early_round: Instant,
     round: Option<Round>,
     /// Requests about single members, by the number of their fan-out.
@@ -240,9 +241,10 @@ impl StatusCollector {
         if cx.stale.is_some() {
             return None;
         }
-        // The last answers would name the former leader beside the news of its move.
+        // The last answers would name the former leader beside the news of its move, or say nothing of a new voter.
         let terms = view.features.duties.report().terms().revision();
-        let due = if terms == self.terms { self.next_round } else { self.early_round };
+        let is_unchanged = terms == self.terms && cx.voters.names() == self.voters;
+        let due = if is_unchanged { self.next_round } else { self.early_round };
         if self.round.is_none() && due <= cx.clock.now {
             let (listing, mut asked) = view.features.duties.report().listing(cx);
             asked.retain(|(voter, _)| {
@@ -254,6 +256,7 @@ impl StatusCollector {
             cx.fan_out(FanOutOwner::Status, asked);
             self.asked = cx.clock.now;
             self.terms = terms;
+            self.voters = cx.voters.names().to_vec();
 
             let awaits_store = cx.voters.managed().is_some();
             if awaits_store {
