@@ -482,6 +482,25 @@ mod tests {
     }
 
     #[test]
+    fn awaited_member_that_announces_a_shutdown_is_leaving() {
+        alone(|serf, cx| {
+            let node = b"b";
+            let addr = WireAddr::from_ip([127, 0, 0, 2].into());
+            let member = Identity::new(node, addr, 7946, Versions::ours(5), Identity::NO_TAGS);
+            serf.members.restore(member.clone(), (Status::Alive, Phase::None), cx.now.into());
+
+            let absent = Absent { ltime: ANNOUNCED, node, cause: Cause::Shutdown, within_ms: 60_000 };
+            serf.on_absent(&absent, member.socket_addr(), cx);
+
+            assert!(serf.awaits(node));
+            assert_eq!(
+                (serf.members.status(node), serf.absence(node)),
+                (Status::Leaving, Some(Absence::Away))
+            );
+        });
+    }
+
+    #[test]
     fn restored_restart_outlasts_only_its_own_leave() {
         for (ltime, status) in [(ANNOUNCED, Status::Alive), (ANNOUNCED + 3, Status::Left)] {
             assert_eq!(status_when_lost(&[Step::Found, Step::Leaves(ltime)]), status);

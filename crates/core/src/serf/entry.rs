@@ -132,10 +132,12 @@ impl Entry {
         self.kind == Kind::Join && self.ltime > ltime.saturating_add(u64::from(self.by != By::Message))
     }
 
-    /// Sets the status that the application sees. A member of an earlier life is alive until it is found or gone.
+    /// Sets the status that the application sees. A member of an earlier life is alive until it is found or gone, or says
+    /// itself that its host shuts down.
     pub(super) fn show(&mut self) {
         let plain = if self.is_leave_concluded() { Status::Alive } else { self.plain };
-        self.status = if self.memory == Memory::Found { self.phase.shows(plain) } else { Status::Alive };
+        let is_heard = self.memory == Memory::Found || self.phase == Phase::Going;
+        self.status = if is_heard { self.phase.shows(plain) } else { Status::Alive };
     }
 
     /// Whether a state lists the member among those that left. A member that has announced its return is not listed,
