@@ -120,6 +120,14 @@ impl Entry {
         }
     }
 
+    /// Lets the last intent count again if it is a leave, and the member was found after it. The application sees no change
+    /// until the member goes.
+    pub(super) fn resume_leave(&mut self) {
+        if self.kind == Kind::Leave && self.plain == Status::Alive {
+            (self.plain, self.is_unannounced) = (Status::Leaving, true);
+        }
+    }
+
     /// Whether the member is still here, and only another node's state says that it has left. It stays alive for the
     /// application until it refutes that or goes, because an operator may have forced it out on the other side of a partition.
     pub(super) fn is_leave_concluded(&self) -> bool {

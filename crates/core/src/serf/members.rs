@@ -477,6 +477,11 @@ impl Members {
         });
     }
 
+    /// Handles a member that has announced its own death, before it [vanishes](Members::vanish).
+    pub(super) fn resume_leave(&mut self, name: &[u8], now: Instant) {
+        self.update(name, now, Entry::resume_leave);
+    }
+
     /// Handles a member that another node has seen leave, whichever intent about it came last.
     pub(super) fn vanish_as_left(&mut self, name: &[u8], now: Instant) {
         self.update(name, now, |entry| (entry.plain, entry.memory) = (Status::Left, Memory::Found));

@@ -23,9 +23,15 @@ pub(super) struct MissedLeaves {
 }
 
 impl Serf {
-    /// Handles a member that has just gone into this `state` of the membership layer. One that left has sent an intent before.
+    /// Handles a member that is about to go with this `state` of the membership layer. One that left has sent an intent before.
     pub(super) fn check_for_missed_leave(&mut self, name: &[u8], state: State, now: Instant) {
-        if state == State::Left && matches!(self.members.plain(name), Status::Alive | Status::Failed) {
+        if state != State::Left || !self.settings.knows_absences {
+            return;
+        }
+
+        // The intent may have overtaken a refutation of the member. No comparison would help, because it is no news.
+        self.members.resume_leave(name, now);
+        if matches!(self.members.plain(name), Status::Alive | Status::Failed) {
             self.doubt_failures(now);
         }
     }
@@ -50,5 +56,43 @@ impl Serf {
         if self.missed_leaves.remaining > 0 {
             self.timers.set(Due::MissedLeaves, cx.now + self.settings.probe_interval);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::presence::Source;
+    use super::super::tests::alone;
+    use super::*;
+    use crate::identity::Identity;
+    use crate::member::{Versions, WireAddr};
+    use crate::wire::message::{JoinIntent, LeaveIntent};
+
+    /// The status of a member that has failed, is reported as left, is found again, and then goes with this state.
+    fn final_status(joins: bool, state: State) -> Status {
+        alone(|serf, cx| {
+            let node = b"b";
+            let addr = WireAddr::from_ip([127, 0, 0, 2].into());
+            let member = Identity::new(node, addr, 7946, Versions::ours(5), Identity::NO_TAGS);
+            serf.on_joined(&member, cx);
+            serf.on_lost(&member, cx);
+            serf.on_leave_intent(&LeaveIntent { ltime: 5, node, prune: false }, Source::State, cx);
+            serf.on_joined(&member, cx);
+            if joins {
+                serf.on_join_intent(&JoinIntent { ltime: 7, node }, Source::Message, cx);
+            }
+
+            serf.check_for_missed_leave(node, state, cx.now);
+            assert_eq!(serf.members.status(node), Status::Alive);
+            serf.on_lost(&member, cx);
+            serf.members.status(node)
+        })
+    }
+
+    #[test]
+    fn leave_that_overtook_a_refutation_counts_when_the_member_announces_its_death() {
+        assert_eq!(final_status(false, State::Left), Status::Left);
+        assert_eq!(final_status(false, State::Dead), Status::Failed);
+        assert_eq!(final_status(true, State::Left), Status::Failed);
     }
 }

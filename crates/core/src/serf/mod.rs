@@ -340,8 +340,8 @@ impl Serf {
             Notice::Gone(node) => {
                 let lost = swim.table().get(node);
                 self.check_for_partition(lost.state, swim, cx.now);
-                self.on_lost(&lost.identity, cx);
                 self.check_for_missed_leave(lost.identity.name(), lost.state, cx.now);
+                self.on_lost(&lost.identity, cx);
                 self.end_waits_if_alone(swim, cx);
             }
             Notice::Updated(node) => self.on_updated(&swim.table().get(node).identity, cx),
