@@ -23,4 +23,4 @@ jobs:
       - run: cargo xtask ci worlds
         env:
           CARGO_INCREMENTAL: 0
-          VILLEIN_SEED: ${{ github.sha }}-${{ github.run_id }}
+          VILLEIN_WORLDS_SEED: ${{ github.sha }}-${{ github.run_id }}

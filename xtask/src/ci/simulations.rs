@@ -35,7 +35,8 @@ const FIXED: [&str; 7] = [
 const LARGE_FLEET: &str = "fleet --hosts=30,300";
 const LARGE_SWARM: &str = "swarm --nodes=2000 --seeds=1";
 
-const SEED_VARIABLE: &str = "VILLEIN_SEED";
+/// `VILLEIN_SEED` belongs to `villein::sim`, whose tests in the same run would read it too.
+const SEED_VARIABLE: &str = "VILLEIN_WORLDS_SEED";
 
 /// Runs the lane `sim`.
 pub(super) fn run_default() -> bool {
