@@ -27,9 +27,6 @@ use villein_sorted::internal::SortedSet;
 /// Purpose, in one line.
 pub const ABOUT: &str = "check the protocol's rules in clusters with injected faults";
 
-/// Number of worlds from which on a campaign fails if a fault, a note or a rule never came up.
-const WHOLE: u64 = 200;
-
 /// Options.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Campaign {
@@ -88,7 +85,7 @@ pub fn run_with_size(seed: &Seed, arguments: &Campaign, nodes: Option<usize>) ->
     });
 
     let tally = tally.into_inner().expect("nobody panicked while holding it");
-    let gaps = if arguments.seeds >= WHOLE { tally.coverage.gaps(&without) } else { Vec::new() };
+    let gaps = tally.coverage.gaps(arguments.seeds, &without);
     say::line(summary(&tally, &gaps));
     tally.verdict.failures == 0 && gaps.is_empty()
 }

@@ -10,6 +10,12 @@ use villein_core::io::Action;
 use villein_core::note::Note;
 use villein_sorted::internal::{SortedMap, SortedSet};
 
+/// Number of worlds from which on every fault and rule must have come up.
+const WORLDS_FOR_RULES: u64 = 200;
+
+/// The same for notes. Some need a rare coincidence, which a few hundred worlds miss with some seeds.
+const WORLDS_FOR_NOTES: u64 = 2_000;
+
 /// Notes that cannot appear in any world of a swarm, with the reasons.
 const BEYOND: [(&str, &[&str]); 5] = [
     ("each world is one cluster, in which votes decide about names", &["Stranger", "NameKept"]),
@@ -102,15 +108,20 @@ impl Coverage {
         self.strikes += other.strikes;
     }
 
-    /// Faults, notes and rules that never came up, apart from the faults that were left out.
-    pub(super) fn gaps(&self, without: &SortedSet<Fault>) -> Vec<String> {
+    /// Faults, notes and rules that should have come up in so many worlds, apart from the faults that were left out.
+    pub(super) fn gaps(&self, worlds: u64, without: &SortedSet<Fault>) -> Vec<String> {
+        if worlds < WORLDS_FOR_RULES {
+            return Vec::new();
+        }
+
         let faults = Fault::value_variants().iter().filter(|fault| !without.contains(fault));
         let faults = faults
             .filter(|fault| !self.faults.contains_key(fault))
             .map(|fault| format!("fault {}", fault.name()));
         let is_beyond = |name: &str| BEYOND.iter().any(|(_, names)| names.contains(&name));
         let is_missing = |name: &&&str| !self.notes.contains_key(**name) && !is_beyond(name);
-        let notes = Note::NAMES.iter().filter(is_missing).map(|name| format!("note {name}"));
+        let expected: &[&str] = if worlds >= WORLDS_FOR_NOTES { Note::NAMES } else { &[] };
+        let notes = expected.iter().filter(is_missing).map(|name| format!("note {name}"));
         let rules =
             self.rules.iter().filter(|(_, count)| **count == 0).map(|(rule, _)| format!("rule '{rule}'"));
         // Connections are short, so the fault may be planned and still miss them all.
@@ -160,7 +171,7 @@ mod tests {
     fn uncovered_items_are_named() {
         let mut coverage = Coverage::default();
         coverage.plan(SortedSet::from([Fault::Loss]));
-        let gaps = coverage.gaps(&SortedSet::from([Fault::Part]));
+        let gaps = coverage.gaps(WORLDS_FOR_NOTES, &SortedSet::from([Fault::Part]));
         for (gap, is_named) in [
             ("fault kill", true),
             ("fault loss", false),
@@ -169,5 +180,15 @@ mod tests {
         ] {
             assert_eq!(gaps.iter().any(|known| known == gap), is_named, "{gap}: {gaps:?}");
         }
+    }
+
+    #[test]
+    fn smaller_campaigns_may_miss_notes_but_no_faults() {
+        let gaps = |worlds| Coverage::default().gaps(worlds, &SortedSet::default());
+        assert_eq!(gaps(WORLDS_FOR_RULES - 1), [""; 0]);
+
+        let gaps = gaps(WORLDS_FOR_NOTES - 1);
+        assert!(gaps.iter().any(|gap| gap == "fault kill"), "{gaps:?}");
+        assert!(!gaps.iter().any(|gap| gap.starts_with("note ")), "{gaps:?}");
     }
 }
