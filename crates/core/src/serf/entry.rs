@@ -124,7 +124,8 @@ impl Entry {
     /// until the member goes.
     pub(super) fn resume_leave(&mut self) {
         if self.kind == Kind::Leave && self.plain == Status::Alive {
-            (self.plain, self.is_unannounced) = (Status::Leaving, true);
+            self.plain = Status::Leaving;
+            self.is_unannounced = true;
         }
     }
 
