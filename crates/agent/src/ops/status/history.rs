@@ -51,8 +51,20 @@ pub(crate) enum Before {
     Unknown,
     /// The host's out-of-service tag; `None` if it had none.
     Host(Option<Text>),
-    /// The states of the changed instances; `None` for a new one.
+    /// The states of the changed instances. A new one has `None`, or no entry: an agent that joins gets all instances of
+    /// the cluster as new ones, and must not keep each label twice.
     Instances(Vec<(String, Option<State>)>),
+}
+
+impl Before {
+    /// Gives a new instance an entry, because its change no longer lists it, or will list a later state.
+    fn keep_if_new(&mut self, label: String) {
+        if let Before::Instances(states) = self
+            && states.iter().all(|(other, _)| *other != label)
+        {
+            states.push((label, None));
+        }
+    }
 }
 
 /// A snapshot of the changes that affect instances, by host. The newest of each host come first.
@@ -156,7 +168,7 @@ impl History {
             let old_state = old.map(Instance::state);
             if old_state != Some(new.state()) {
                 states.push((new.label(), Some(new.state())));
-                replaced.push((new.label(), old_state));
+                replaced.extend(old_state.map(|state| (new.label(), Some(state))));
             }
         }
 
@@ -189,7 +201,12 @@ impl History {
             && at.age(now) < HISTORY_MERGE
         {
             let is_repeated = |label: &String| changes.iter().any(|(other, _)| other == label);
-            earlier.retain(|(label, state)| *state != Some(State::Unknown) || !is_repeated(label));
+            let has_started =
+                |(label, state): &mut (String, _)| *state == Some(State::Unknown) && is_repeated(label);
+            for (label, _) in earlier.extract_if(.., has_started) {
+                before.keep_if_new(label);
+            }
+
             if !earlier.iter().any(|(label, _)| is_repeated(label)) {
                 earlier.append(&mut changes);
                 // Readers take the first state of each label.
@@ -317,6 +334,7 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::service::provider::tests::provider;
 
     #[test]
     fn a_deployment_is_one_entry_and_a_relapse_another() {
@@ -334,5 +352,21 @@ mod tests {
         };
         let found: Vec<_> = history.changes.into_iter().map(|change| change.what.clone()).collect();
         assert_eq!(found, [entry(&[("b", State::Well), ("a", State::Well)]), entry(&[("a", State::Ill)])]);
+    }
+
+    #[test]
+    fn new_instance_has_an_earlier_state_only_after_its_next_change() {
+        let hosts = ["+db:db:1", "+db:db:1 *web:a:80 *web:b:81", "+db:db:1 +web:a:80 *web:b:81"];
+        let hosts = hosts.map(|listed| provider("", listed));
+        let mut history = History::default();
+        for pair in hosts.windows(2) {
+            history.on_change(
+                &changes::Change::new(&"h".into(), Some(&pair[0]), Some(&pair[1])),
+                Instant::ORIGIN,
+            );
+        }
+
+        let Before::Instances(states) = &history.changes[0].before else { panic!("no instance has changed") };
+        assert_eq!(*states, [("web:a".to_owned(), None), ("web:a".to_owned(), Some(State::Unknown))]);
     }
 }

@@ -87,8 +87,13 @@ fn host_before(change: &Change, older: &[Arc<Change>]) -> Option<Health> {
     reason = "the inner value is the history's state, which a new instance lacks"
 )]
 fn own_before(change: &Change, label: &str) -> Option<Option<State>> {
-    let Before::Instances(states) = &change.before else { return None };
-    states.iter().find(|(other, _)| other == label).map(|(_, state)| *state)
+    let (Before::Instances(states), ChangeKind::Services(changed)) = (&change.before, &change.what) else {
+        return None;
+    };
+    match states.iter().find(|(other, _)| other == label) {
+        Some((_, state)) => Some(*state),
+        None => changed.iter().any(|(other, _)| other == label).then_some(None),
+    }
 }
 
 #[cfg(test)]
@@ -136,6 +141,15 @@ mod tests {
         let expected =
             [(0, Gone), (1, Unhealthy), (2, Drained), (4, Failed), (5, Gone), (6, Drained), (7, Healthy)];
         assert_eq!(timeline(changes), expected.map(|(time, health)| (time, Some(health))));
+    }
+
+    #[test]
+    fn instance_without_an_earlier_state_is_new() {
+        let (what, _) = reported("web", None, State::Well);
+        assert_eq!(
+            timeline(vec![(what, Before::Instances(Vec::new()))]),
+            [(0, Some(Gone)), (1, Some(Healthy))]
+        );
     }
 
     #[test]
