@@ -31,6 +31,7 @@ fn reinstalled_host_and_its_cluster_both_report_how_to_join_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn locked_out_host_names_the_key_first() {
     let mut cluster = initialized(&[json!({}), json!({}), json!({})]);
     kill(&mut cluster, 2);

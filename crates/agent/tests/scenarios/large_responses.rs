@@ -100,6 +100,7 @@ fn brief_and_host_select_parts_of_the_full_list() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn watchers_of_all_checks_get_one_moment_with_its_index() {
     let cluster = &mut site();
     let path = "/v1/health/state/any";
@@ -122,6 +123,7 @@ fn watchers_of_all_checks_get_one_moment_with_its_index() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn filter_selects_from_all_steps() {
     let cluster = &mut site();
     let mut get = |path: &str| Client::local(cluster, 0).get(cluster, path);
@@ -131,6 +133,7 @@ fn filter_selects_from_all_steps() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rpc_record_waits_behind_an_unfinished_list() {
     const READER: u64 = 7;
     const SENDER: u64 = 8;

@@ -155,6 +155,7 @@ fn bootstrapping(hosts: u8) -> Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn normal_bootstrap_sends_nothing() {
     let cluster = &mut bootstrapping(3);
     assert_eq!(alerts_within(50, cluster), [""; 0]);

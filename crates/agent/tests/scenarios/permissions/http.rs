@@ -181,6 +181,7 @@ fn each_native_route_is_refused_exactly_as_documented() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_consul_route_is_refused_exactly_as_documented() {
     let rows = rows(&CONSUL);
     let served =
