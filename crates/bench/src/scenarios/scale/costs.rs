@@ -13,6 +13,10 @@ pub(super) const INTERVAL: Duration = Duration::from_millis(250);
 
 const BURST: Duration = Duration::from_secs(2);
 
+/// The agent keeps a list that it has sent for up to 10 s. Freeing all members costs as much as several changes, so the list
+/// that confirms one measurement must be gone before the next begins.
+const LIST_LIFETIME: Duration = Duration::from_secs(11);
+
 /// A change of a fifth of all hosts within [`BURST`].
 pub(super) struct Burst {
     pub(super) name: String,
@@ -77,6 +81,7 @@ pub(super) fn single(
             site.settle()
         })?;
         site.confirm(&members)?;
+        thread::sleep(run.pick(LIST_LIFETIME, Duration::ZERO));
 
         let each = total / members.len() as f64;
         figures.put(row(site, &format!("{}, CPU time", change.name())), Unit::Seconds, each);
