@@ -23,6 +23,9 @@ const TIMEOUT: Duration = Duration::from_mins(30);
 
 const POLL: Duration = Duration::from_millis(50);
 
+/// Characters that the summary of a failure keeps at each end of a line.
+const LINE_END: usize = 400;
+
 /// One test of a test binary.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Test<'a> {
@@ -157,7 +160,19 @@ fn wait(child: &mut Child) -> io::Result<Result<(), String>> {
 fn first_panic(output: &str) -> String {
     let message = output.lines().skip_while(|line| !line.contains(" panicked at "));
     let lines = message.take_while(|line| !["failures:", "stack backtrace:"].contains(line)).take(25);
-    lines.map(|line| format!("{line:.400}")).collect::<Vec<_>>().join("\n")
+    lines.map(shortened).collect::<Vec<_>>().join("\n")
+}
+
+/// Keeps both ends of a long line, because it may quote a command's output, whose error comes last.
+fn shortened(line: &str) -> String {
+    let characters: Vec<char> = line.chars().collect();
+    if characters.len() <= 2 * LINE_END {
+        return line.to_owned();
+    }
+
+    let head = String::from_iter(&characters[..LINE_END]);
+    let tail = String::from_iter(&characters[characters.len() - LINE_END..]);
+    format!("{head} […] {tail}")
 }
 
 #[cfg(test)]
@@ -169,6 +184,18 @@ mod tests {
         let listing = "/a: package\n/t/1: binary\nui::x: test\n/b: package\n/t/2: binary\nui::x: test\n";
         let test = |package, binary| Test { name: "ui::x", binary, package };
         assert_eq!(parse(listing), [test("/a", "/t/1"), test("/b", "/t/2")]);
+    }
+
+    #[test]
+    fn summary_keeps_the_error_at_the_end_of_a_long_line() {
+        let output = format!(
+            "started\nthread 'x' panicked at x.rs:1:\nreload: {} refused\nfailures:",
+            "é".repeat(5_000)
+        );
+        let summary = first_panic(&output);
+        assert!(summary.starts_with("thread 'x' panicked at x.rs:1:\nreload: é"), "{summary}");
+        assert!(summary.ends_with("é refused"), "{summary}");
+        assert!(summary.chars().count() < 1_000, "{summary}");
     }
 
     #[test]
