@@ -170,6 +170,10 @@ fn deploy(site: &Site, reader: &mut Reader) {
 /// Step 4.
 fn add_load_balancers(site: &Site, reader: &mut Reader) {
     reader.run_up_to("villein duties");
+    wait_for_duty(site, reader, &[&WEB[..], &["lb1", "lb2"]].concat());
+    reader.run("villein duties", 0);
+
+    reader.run_up_to("villein duties");
     let first = wait_for_duty(site, reader, &["lb1", "lb2"]);
     reader.swap("lb1", &first);
     reader.run("villein duties", 0);
