@@ -17,7 +17,6 @@ mod rerun;
 pub(crate) mod rollout;
 pub(crate) mod rules;
 pub(crate) mod run;
-mod saved;
 mod site;
 mod truth;
 pub(crate) mod world;

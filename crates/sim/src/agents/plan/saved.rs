@@ -2,7 +2,7 @@
 //!
 //! A file has one JSON object per line: first the hosts, and then each operation. Lines that begin with `#` are comments.
 
-use super::plan::{APP, Plan, Service, ServiceName};
+use super::{APP, Plan, Service, ServiceName};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 

@@ -1,0 +1,236 @@
+//! The operations of a plan, and their kinds.
+
+use super::{RENEWING, REPORTING, SLOTS, Scope, Service};
+use crate::agents::partial::{Partial, Victim};
+use crate::network::HostId;
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
+use villein_core::rng::Rng;
+use villein_core::time::Duration;
+
+/// Declares each operation with its kind.
+macro_rules! operations {
+    ($($(#[doc = $doc:literal])+ $name:ident$(($($field:ty),+))?,)+) => {
+        /// Something that happens to a host. A duration says for how long.
+        #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+        pub enum Operation {
+            $($(#[doc = $doc])+ $name$(($($field),+))?,)+
+        }
+
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+        pub(in crate::agents) enum Kind {
+            $($(#[doc = $doc])+ $name,)+
+        }
+
+        impl Operation {
+            pub(in crate::agents) fn kind(self) -> Kind {
+                match self {
+                    $(Operation::$name { .. } => Kind::$name,)+
+                }
+            }
+        }
+    };
+}
+
+operations! {
+    /// `villein drain`, with `-for` unless the seconds are 0
+    Drain(Scope, u64),
+    /// `villein drain -off`
+    Undrain(Scope),
+    /// `villein tags -set`
+    Tag(u8),
+    /// `villein event`, which may be coalesced or not
+    Event(bool),
+    /// `villein exec -service=web -keep=1`, on so many hosts at once
+    Exec(usize),
+    /// `systemctl restart villein`
+    Restart(Duration),
+    /// `systemctl stop villein`, and a start
+    Stop(Duration),
+    /// `kill -9`, and a start
+    Kill(Duration),
+    /// A shutdown and a boot
+    Reboot(Duration),
+    /// A power failure, which loses what was not synced
+    PowerLoss(Duration),
+    /// A power failure, after which the disk is empty
+    Wipe(Duration),
+    /// A copy of the disk is made
+    Backup,
+    /// A power failure, after which the disk is its last copy
+    Restore(Duration),
+    /// A power failure, after which the disk is a copy of another host's
+    Clone(HostId, Duration),
+    /// The host leaves, or dies, for good
+    Retire(bool),
+    /// The agent is suspended
+    Freeze(Duration),
+    /// The host reaches no other
+    Isolate(Duration),
+    /// Packets of the host do not reach one other
+    Cut(HostId, Duration),
+    /// A service dies, or the host's check fails
+    Outage(Scope, Duration),
+    /// The host's check hangs
+    Hang(Duration),
+    /// Every write fails
+    FullDisk(Duration),
+    /// Operations on files take up to a second
+    SlowDisk(Duration),
+    /// The load balancer's present reload command takes seconds, and fails; on every second host it succeeds, and loads nothing
+    BadReload(Duration),
+    /// SIGHUP, with another reload command for the load balancer
+    ChangeReload,
+    /// SIGHUP, with another timeout for all checks
+    ChangeTimeout,
+    /// SIGHUP, with a service added or removed
+    ToggleService(Service),
+    /// `docker run`, or `docker restart`, which gives the container another port
+    RunContainer(u8),
+    /// `docker stop`, which takes so long, and `docker rm`
+    StopContainer(u8, Duration),
+    /// The process of a container dies
+    CrashContainer(u8),
+    /// Docker does not answer, and its containers run on
+    DockerOutage(Duration),
+    /// `villein register`, with a TTL unless the seconds are 0
+    Register(u8, u64),
+    /// `villein deregister`
+    Deregister(u8),
+    /// `villein drain -instance` for a container, or the end of that
+    DrainInstance(u8, bool),
+    /// `villein drain -instance` for a registration, or the end of that
+    DrainRegistration(u8, bool),
+    /// `villein drain -service=app`, or the end of that
+    DrainApp(bool),
+    /// An application starts, now and with each boot, and keeps renewing its registration or its TTL check
+    RunApplication(u8),
+    /// That application dies
+    KillApplication(u8),
+    /// `villein register` for a service that no generated file names
+    RegisterBatch,
+    /// The network drops all packets of all hosts
+    Blackout(Duration),
+    /// A power failure, after which Docker accepts requests, but does not answer for the second duration
+    SlowBoot(Duration, Duration),
+    /// The time of day is set to so many seconds after the true time
+    StepClock(i64),
+    /// SIGHUP, after which the host writes the names of its services in another case
+    Respell,
+    /// The state files beside the snapshot cannot be written
+    Unwritable(Duration),
+    /// From now on, `villein drain` pauses for so long between two requests
+    SlowCommands(Duration),
+    /// A restart, during which release 0.3.0 rewrites the snapshot
+    Rollback(Duration),
+    /// No sync of the snapshot or the events file returns
+    HungSyncs(Duration),
+    /// A power failure that loses `SNAPSHOT.catalog`, after which the host is isolated for the second duration
+    LoseCatalog(Duration, Duration),
+    /// The host is isolated for a minute, and its operator runs `force-leave` for all others
+    ForceLeave,
+    /// A partial failure, in a world with a store
+    Partial(Partial, Victim, Duration),
+}
+
+impl Kind {
+    pub(super) const OF_INSTANCES: [Kind; 7] = [
+        Kind::RunContainer,
+        Kind::StopContainer,
+        Kind::CrashContainer,
+        Kind::DockerOutage,
+        Kind::Register,
+        Kind::Deregister,
+        Kind::DrainInstance,
+    ];
+
+    /// The kinds of `Plan::draw_extras` for worlds with instances.
+    pub(super) const OF_APPLICATIONS: [Kind; 7] = [
+        Kind::DrainRegistration,
+        Kind::DrainApp,
+        Kind::RunApplication,
+        Kind::KillApplication,
+        Kind::RegisterBatch,
+        Kind::SlowBoot,
+        Kind::Rollback,
+    ];
+
+    /// Its kinds for all worlds.
+    pub(super) const OF_ENVIRONMENT: [Kind; 5] =
+        [Kind::Blackout, Kind::StepClock, Kind::Respell, Kind::Unwritable, Kind::SlowCommands];
+
+    /// The kinds of `Plan::draw_damage`.
+    pub(super) const OF_DAMAGE: [Kind; 3] = [Kind::HungSyncs, Kind::LoseCatalog, Kind::ForceLeave];
+
+    pub(in crate::agents) fn needs_instances(self) -> bool {
+        Kind::OF_INSTANCES.contains(&self) || Kind::OF_APPLICATIONS.contains(&self)
+    }
+
+    /// Name under which the operations of this kind are counted.
+    pub(in crate::agents) fn counter(self) -> String {
+        format!("operation {}", self.to_possible_value().expect("no kind is hidden").get_name())
+    }
+}
+
+impl Operation {
+    pub(super) fn draw(kind: Kind, hosts: usize, rng: &mut Rng) -> Operation {
+        let longest = Duration::from_secs([1, 5, 15, 40][rng.below(4)]);
+        let time = rng.duration_below(longest);
+        let service = [Service::Web, Service::Web, Service::Db][rng.below(3)];
+        let scope = if rng.below(2) == 0 { Scope::Host } else { Scope::Service(service) };
+        let slot = |rng: &mut Rng| rng.below(SLOTS.into()) as u8;
+        match kind {
+            Kind::Drain => Operation::Drain(scope, [0, 0, 3, 8][rng.below(4)]),
+            Kind::Undrain => Operation::Undrain(scope),
+            Kind::Tag => Operation::Tag(rng.below(100) as u8),
+            Kind::Event => Operation::Event(rng.below(2) == 0),
+            Kind::Exec => Operation::Exec(1 + rng.below(2)),
+            Kind::Restart => Operation::Restart(time / 8),
+            Kind::Stop => Operation::Stop(time),
+            Kind::Kill => Operation::Kill(time),
+            Kind::Reboot => Operation::Reboot(time),
+            Kind::PowerLoss => Operation::PowerLoss(time),
+            Kind::Wipe => Operation::Wipe(time),
+            Kind::Backup => Operation::Backup,
+            Kind::Restore => Operation::Restore(time),
+            Kind::Clone => Operation::Clone(HostId(rng.below(hosts) as u32), time),
+            Kind::Retire => Operation::Retire(rng.below(2) == 0),
+            Kind::Freeze => Operation::Freeze(time / 2),
+            Kind::Isolate => Operation::Isolate(time),
+            Kind::Cut => Operation::Cut(HostId(rng.below(hosts) as u32), time),
+            Kind::Outage => Operation::Outage(scope, time * 2),
+            Kind::Hang => Operation::Hang(time * 2),
+            Kind::FullDisk => Operation::FullDisk(time),
+            Kind::SlowDisk => Operation::SlowDisk(time),
+            Kind::BadReload => Operation::BadReload(time),
+            Kind::ChangeReload => Operation::ChangeReload,
+            Kind::ChangeTimeout => Operation::ChangeTimeout,
+            Kind::ToggleService => Operation::ToggleService(service),
+            Kind::RunContainer => Operation::RunContainer(slot(rng)),
+            Kind::StopContainer => Operation::StopContainer(slot(rng), time / 4),
+            Kind::CrashContainer => Operation::CrashContainer(slot(rng)),
+            Kind::DockerOutage => Operation::DockerOutage(time),
+            Kind::Register => Operation::Register(slot(rng), [0, 0, 5][rng.below(3)]),
+            Kind::Deregister => Operation::Deregister(slot(rng)),
+            Kind::DrainInstance => Operation::DrainInstance(slot(rng), rng.below(3) > 0),
+            Kind::DrainRegistration => {
+                Operation::DrainRegistration([0, RENEWING, REPORTING][rng.below(3)], rng.below(4) > 0)
+            }
+            Kind::DrainApp => Operation::DrainApp(rng.below(3) > 0),
+            Kind::RunApplication => Operation::RunApplication([RENEWING, REPORTING][rng.below(2)]),
+            Kind::KillApplication => Operation::KillApplication([RENEWING, REPORTING][rng.below(2)]),
+            Kind::RegisterBatch => Operation::RegisterBatch,
+            Kind::Blackout => Operation::Blackout(Duration::from_millis(500 + rng.below(1000) as u64)),
+            Kind::SlowBoot => Operation::SlowBoot(time, rng.duration_below(Duration::from_secs(10))),
+            Kind::StepClock => Operation::StepClock([-3600, -40, 0, 40, 3600][rng.below(5)]),
+            Kind::Respell => Operation::Respell,
+            Kind::Unwritable => Operation::Unwritable(time),
+            Kind::SlowCommands => Operation::SlowCommands(rng.duration_below(Duration::from_secs(4))),
+            Kind::Rollback => Operation::Rollback(time / 8),
+            Kind::HungSyncs => Operation::HungSyncs(time + Duration::from_secs(10)),
+            Kind::LoseCatalog => Operation::LoseCatalog(time / 4, time),
+            Kind::ForceLeave => Operation::ForceLeave,
+            Kind::Partial => Partial::draw(time, rng),
+        }
+    }
+}
