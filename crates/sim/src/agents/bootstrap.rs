@@ -56,7 +56,7 @@ pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
 }
 
 fn plan(seed: &Seed, hosts: usize) -> Plan {
-    Plan { roles: vec![Role::default(); hosts], store: Some(Store::Managed), ..super::elections::plan(seed) }
+    Plan { store: Some(Store::Managed), ..Plan::new(seed.clone(), vec![Role::default(); hosts]) }
 }
 
 impl<'a> Trial<'a> {

@@ -41,17 +41,5 @@ pub fn plan(steps: &[(u64, u32, Operation)]) -> Plan {
     };
     let has_instances = steps.iter().any(|(.., operation)| operation.kind().needs_instances());
     let steps = steps.iter().zip(1..).map(step).collect();
-    Plan {
-        seed: Seed::new("by hand"),
-        roles,
-        at_least: 0,
-        has_duty: false,
-        store: None,
-        has_instances,
-        deploy_drains: false,
-        incident: None,
-        steps,
-        planted: None,
-        only_rule: None,
-    }
+    Plan { has_instances, steps, ..Plan::new(Seed::new("by hand"), roles) }
 }

@@ -22,7 +22,7 @@ mod truth;
 pub(crate) mod world;
 
 use self::partial::Partial;
-use self::plan::{Kind, Plan, Store};
+use self::plan::{Ending, Kind, Plan, Store};
 use self::planted::Fault;
 use self::rules::Rule;
 use self::run::{Coverage, Outcome};
@@ -58,6 +58,9 @@ pub struct Options {
     /// Run `villein init` in each world, instead of a fifth of them
     #[arg(long, value_name = "FATE", value_enum)]
     store: Option<Store>,
+    /// End each world in this way, instead of a tenth of them in full
+    #[arg(long, value_name = "ENDING", value_enum)]
+    ending: Option<Ending>,
     /// Check only this rule
     #[arg(long, value_name = "RULE", value_enum)]
     rule: Option<Rule>,
@@ -105,13 +108,13 @@ impl Options {
         } else if self.operator {
             ("operator", &["seed", "seeds", "procedure", "trace"])
         } else if self.plan.is_some() {
-            ("plan", &["omit", "only", "store", "rule", "trace"])
+            ("plan", &["omit", "only", "store", "ending", "rule", "trace"])
         } else if self.print_plan {
-            ("print-plan", &["seed", "seeds", "omit", "only", "store", "rule"])
+            ("print-plan", &["seed", "seeds", "omit", "only", "store", "ending", "rule"])
         } else if self.planted {
             ("planted", &["seed"])
         } else {
-            ("", &["seed", "seeds", "omit", "only", "store", "rule", "no-shrink", "trace"])
+            ("", &["seed", "seeds", "omit", "only", "store", "ending", "rule", "no-shrink", "trace"])
         }
     }
 
@@ -125,7 +128,7 @@ impl Options {
             let is_chosen = self.only.as_ref().is_none_or(|only| only.contains(&step.number));
             step.number == 0 || is_chosen && !self.omit.contains(&step.operation.kind())
         });
-        Plan { only_rule: self.rule, ..plan }
+        Plan { only_rule: self.rule, ending: self.ending.unwrap_or(plan.ending), ..plan }
     }
 }
 

@@ -33,19 +33,7 @@ pub fn run(seed: &Seed, hosts: usize, servers: usize, is_traced: bool) -> Result
         ..Role::default()
     };
     let roles = (0..hosts.max(BALANCERS + servers)).map(role).collect();
-    let plan = Plan {
-        seed: seed.clone(),
-        roles,
-        at_least: 0,
-        has_duty: false,
-        store: None,
-        has_instances: false,
-        deploy_drains: true,
-        incident: None,
-        steps: Vec::new(),
-        planted: None,
-        only_rule: None,
-    };
+    let plan = Plan { deploy_drains: true, ..Plan::new(seed.clone(), roles) };
     let world = &mut SiteWorld::of(&plan, is_traced);
     converge(world)?;
     let (formed, inputs) = (world.now, world.inputs);

@@ -1,6 +1,6 @@
 //! The trial of one world: its operations, the recovery from them, and a last drain that must succeed.
 
-use super::plan::{FIRST_STEP, Operation, Plan, Scope, Step, Store};
+use super::plan::{Ending, FIRST_STEP, Operation, Plan, Scope, Step, Store};
 use super::rules::{Oracle, Rule, Violation, keys, readers, rest, status, suppression};
 use super::site::SiteWorld;
 use super::site::clients::DRAIN_TIMEOUT;
@@ -17,6 +17,9 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// Time after the last operation by which every fault is over.
 const LONGEST_FAULT: Duration = Duration::from_secs(80);
+
+/// Time after the end of the last fault in which registrations expire, and agents that were asked to exit return.
+const AFTERMATH: Duration = Duration::from_secs(15);
 
 /// Time for the recovery. The pauses after a failed reload grow to 5 minutes.
 const RECOVERY: Duration = Duration::from_secs(330);
@@ -63,17 +66,29 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn live(&mut self) -> Result<(), Violation> {
-        let last = self.world.env.plan.steps.last().map_or(FIRST_STEP, |step| step.at);
-        self.wait(last.since(self.world.now) + LONGEST_FAULT, |_| false)?;
+        let plan = self.world.env.plan;
+        let calm = match plan.ending {
+            Ending::Brief => plan.faults_end() + AFTERMATH,
+            Ending::Full => plan.steps.last().map_or(FIRST_STEP, |step| step.at) + LONGEST_FAULT,
+        };
+        self.wait(calm.since(self.world.now), |_| false)?;
+
         // It may wait for a host that stays drained.
         self.world.interrupt_deployment();
-        if self.world.env.plan.store == Some(Store::Managed) {
+        if plan.store == Some(Store::Managed) {
             self.world.env.uses_keys = false;
             // Each changes nothing, unless wipes have taken the quorum or the whole store.
             for action in ["recover", "init"] {
                 self.change_voters(action)?;
             }
         }
+
+        self.check_recovery()?;
+        if plan.ending == Ending::Full { self.check_rest() } else { Ok(()) }
+    }
+
+    /// Each consumer must come to agree with the truth.
+    fn check_recovery(&mut self) -> Result<(), Violation> {
         self.require(Rule::Converges, RECOVERY, rest::disagreement)?;
         self.require(Rule::ConsumersAgree, DELIVERY, rest::refusal)?;
         self.require(Rule::StreamsAddUp, DELIVERY, rest::streams)?;
@@ -92,7 +107,12 @@ impl Run<'_> {
         self.conclude(Rule::DnsIsTrue, found)?;
         let found = rest::consumers(&mut self.world);
         self.conclude(Rule::ConsumersAgree, found)?;
-        self.check_status()?;
+        self.check_status()
+    }
+
+    /// The checks that take minutes of simulated time.
+    fn check_rest(&mut self) -> Result<(), Violation> {
+        self.check_memory_ends()?;
         if status::failed_for_notifier(&self.world).next().is_some() {
             // The pauses after a failed delivery also grow to 5 minutes.
             self.require(Rule::FailuresAreNotified, RECOVERY + DELIVERY, status::unnotified)?;
@@ -102,6 +122,7 @@ impl Run<'_> {
             // `status` reuses the answers of its last round, during which the only agent that remembers may have been down.
             self.wait(STATUS_PAUSE, |_| false)?;
             self.check_status()?;
+            self.check_memory_ends()?;
         }
         // With `at_least`, the drain of a service's last host rightly stays unconfirmed.
         if self.world.env.plan.at_least == 0 {
@@ -133,7 +154,11 @@ impl Run<'_> {
     /// Repeats the command with a source if it asks for one, as it does when a clone has the newest log.
     fn change_voters(&mut self, action: &str) -> Result<(), Violation> {
         let conn = self.world.change_voters(action, None);
-        self.wait(VOTER_CHANGE, |_| false)?;
+        let is_needless = |world: &SiteWorld<'_>| {
+            let reply = conn.and_then(|conn| world.env.replies.get(&conn));
+            world.env.plan.ending == Ending::Brief && reply.is_some_and(Result::is_err)
+        };
+        self.wait(VOTER_CHANGE, is_needless)?;
 
         let error = conn.and_then(|conn| self.world.env.replies.remove(&conn)?.err());
         if let Some(source) = error.as_ref().and_then(suggested_source) {
@@ -155,7 +180,10 @@ impl Run<'_> {
 
     fn check_status(&mut self) -> Result<(), Violation> {
         self.ask_status()?;
-        self.conclude(Rule::OutagesAreCritical, status::outages(&self.world))?;
+        self.conclude(Rule::OutagesAreCritical, status::outages(&self.world))
+    }
+
+    fn check_memory_ends(&mut self) -> Result<(), Violation> {
         if !status::is_nothing_wrong(&self.world) {
             return Ok(());
         }

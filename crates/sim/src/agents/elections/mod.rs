@@ -97,19 +97,7 @@ pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
 
 pub(super) fn plan(seed: &Seed) -> Plan {
     let hosts = [2, 2, 2, 3, 4, 5][seed.rng("size").below(6)];
-    Plan {
-        seed: seed.clone(),
-        roles: vec![Role::default(); hosts],
-        at_least: 0,
-        has_duty: false,
-        store: None,
-        has_instances: false,
-        deploy_drains: false,
-        incident: None,
-        steps: Vec::new(),
-        planted: None,
-        only_rule: None,
-    }
+    Plan::new(seed.clone(), vec![Role::default(); hosts])
 }
 
 impl<'a> Trial<'a> {

@@ -29,19 +29,8 @@ pub(super) struct Fleet<'a> {
 }
 
 pub(super) fn plan(seed: &Seed, hosts: u32) -> Plan {
-    Plan {
-        seed: seed.clone(),
-        roles: vec![Role { services: vec![Service::Web], ..Role::default() }; hosts as usize],
-        at_least: 0,
-        has_duty: true,
-        store: Some(Store::Managed),
-        has_instances: false,
-        deploy_drains: false,
-        incident: None,
-        steps: Vec::new(),
-        planted: None,
-        only_rule: None,
-    }
+    let roles = vec![Role { services: vec![Service::Web], ..Role::default() }; hosts as usize];
+    Plan { has_duty: true, store: Some(Store::Managed), ..Plan::new(seed.clone(), roles) }
 }
 
 pub(super) fn zone(host: HostId) -> usize {

@@ -113,19 +113,8 @@ fn run(
     planted: Option<Planted>,
     is_traced: bool,
 ) -> (Verdict, Coverage, u64, usize) {
-    let plan = Plan {
-        seed: seed.clone(),
-        roles: vec![Role::default(); MACHINES],
-        at_least: 0,
-        has_duty: false,
-        store: Some(Store::Managed),
-        has_instances: false,
-        deploy_drains: false,
-        incident: None,
-        steps: Vec::new(),
-        planted: None,
-        only_rule: None,
-    };
+    let plan =
+        Plan { store: Some(Store::Managed), ..Plan::new(seed.clone(), vec![Role::default(); MACHINES]) };
     let mut operator = Operator {
         world: SiteWorld::of(&plan, is_traced),
         rng: seed.rng("operator"),

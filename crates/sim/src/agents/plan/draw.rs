@@ -2,7 +2,7 @@
 //!
 //! Each world uses about half of the kinds of operations, mostly on the same few hosts and less than a second apart.
 
-use super::{APP, FIRST_STEP, Kind, Operation, Plan, ReaderRole, Role, SLOTS, Service, Step, Store};
+use super::{APP, Ending, FIRST_STEP, Kind, Operation, Plan, ReaderRole, Role, SLOTS, Service, Step, Store};
 use crate::agents::incident::Incident;
 use crate::network::HostId;
 use crate::seed::Seed;
@@ -11,6 +11,9 @@ use villein_core::rng::Rng;
 use villein_core::time::Duration;
 use villein_sorted::internal::StableSort;
 
+/// One world in so many has the full ending.
+const FULL_ENDINGS: usize = 10;
+
 impl Plan {
     /// A fifth of the worlds has a store.
     pub fn draw(seed: Seed) -> Plan {
@@ -18,6 +21,9 @@ impl Plan {
         let mut plan = Plan::draw_from(seed, &[]);
         plan.draw_damage();
         plan.incident = Incident::draw(&plan);
+        if plan.seed.rng("ending").below(FULL_ENDINGS) > 0 {
+            plan.ending = Ending::Brief;
+        }
         if has_store { plan.with_store(Store::Managed) } else { plan }
     }
 
@@ -64,19 +70,7 @@ impl Plan {
             Step { number, at, host: HostId(host as u32), operation: Operation::draw(kind, hosts, rng) }
         };
         let steps = (1..=24).map(step).collect();
-        let mut plan = Plan {
-            seed,
-            roles,
-            at_least,
-            has_duty,
-            store: None,
-            has_instances: false,
-            deploy_drains: false,
-            incident: None,
-            steps,
-            planted: None,
-            only_rule: None,
-        };
+        let mut plan = Plan { at_least, has_duty, steps, ..Plan::new(seed, roles) };
         plan.draw_instances(proxies);
         plan.draw_readers(proxies);
         plan.draw_extras(proxies);

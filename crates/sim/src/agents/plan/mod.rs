@@ -54,6 +54,8 @@ pub struct Plan {
     pub deploy_drains: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<Incident>,
+    #[serde(default)]
+    pub ending: Ending,
     #[serde(skip)]
     pub steps: Vec<Step>,
     #[serde(skip)]
@@ -61,6 +63,16 @@ pub struct Plan {
     /// The only rule that is checked, so that no other one can hide it; `None` for all.
     #[serde(skip)]
     pub only_rule: Option<Rule>,
+}
+
+/// How long a world goes on after its last operation. Quiet time costs as much to simulate as any other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+pub enum Ending {
+    /// It ends once it has recovered from its last fault
+    Brief,
+    /// It first stays quiet, and ends with alerts, restarts, a last drain and its incident
+    #[default]
+    Full,
 }
 
 /// What becomes of the managed voters.
@@ -122,6 +134,31 @@ pub struct Step {
     pub at: Instant,
     pub host: HostId,
     pub operation: Operation,
+}
+
+impl Plan {
+    /// A plan without operations and optional features.
+    pub(super) fn new(seed: Seed, roles: Vec<Role>) -> Plan {
+        Plan {
+            seed,
+            roles,
+            at_least: 0,
+            has_duty: false,
+            store: None,
+            has_instances: false,
+            deploy_drains: false,
+            incident: None,
+            ending: Ending::Full,
+            steps: Vec::new(),
+            planted: None,
+            only_rule: None,
+        }
+    }
+
+    /// Time at which the last fault is over.
+    pub(super) fn faults_end(&self) -> Instant {
+        self.steps.iter().map(|step| step.at + step.operation.length()).fold(FIRST_STEP, Instant::max)
+    }
 }
 
 impl Service {

@@ -2,6 +2,7 @@
 
 use super::{RENEWING, REPORTING, SLOTS, Scope, Service};
 use crate::agents::partial::{Partial, Victim};
+use crate::agents::site::damage::FORCE_LEAVE_ISOLATION;
 use crate::network::HostId;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
@@ -173,6 +174,39 @@ impl Kind {
 }
 
 impl Operation {
+    /// Time for which it goes on changing the world.
+    pub(super) fn length(self) -> Duration {
+        match self {
+            Operation::Restart(time)
+            | Operation::Stop(time)
+            | Operation::Kill(time)
+            | Operation::Reboot(time)
+            | Operation::PowerLoss(time)
+            | Operation::Wipe(time)
+            | Operation::Restore(time)
+            | Operation::Clone(_, time)
+            | Operation::Freeze(time)
+            | Operation::Isolate(time)
+            | Operation::Cut(_, time)
+            | Operation::Outage(_, time)
+            | Operation::Hang(time)
+            | Operation::FullDisk(time)
+            | Operation::SlowDisk(time)
+            | Operation::BadReload(time)
+            | Operation::StopContainer(_, time)
+            | Operation::DockerOutage(time)
+            | Operation::Blackout(time)
+            | Operation::Unwritable(time)
+            | Operation::Rollback(time)
+            | Operation::HungSyncs(time)
+            | Operation::Partial(_, _, time) => time,
+            Operation::SlowBoot(pause, time) | Operation::LoseCatalog(pause, time) => pause + time,
+            Operation::Drain(_, seconds) | Operation::Register(_, seconds) => Duration::from_secs(seconds),
+            Operation::ForceLeave => FORCE_LEAVE_ISOLATION,
+            _ => Duration::ZERO,
+        }
+    }
+
     pub(super) fn draw(kind: Kind, hosts: usize, rng: &mut Rng) -> Operation {
         let longest = Duration::from_secs([1, 5, 15, 40][rng.below(4)]);
         let time = rng.duration_below(longest);

@@ -17,6 +17,10 @@ const OPERATOR_DELAY: Duration = Duration::from_secs(20);
 /// Time for which the isolation goes on after that. The gossip of the removals ends in it, so only states tell of them later.
 pub(in crate::agents) const REMOVAL_GOSSIP: Duration = Duration::from_secs(20);
 
+/// The whole of that isolation.
+pub(in crate::agents) const FORCE_LEAVE_ISOLATION: Duration =
+    OPERATOR_DELAY.saturating_add(REMOVAL_GOSSIP.saturating_mul(2));
+
 impl SiteWorld<'_> {
     /// A power failure loses `SNAPSHOT.catalog`, and the host stays isolated for a while after its boot.
     pub(super) fn boot_alone(&mut self, id: HostId, pause: Duration, alone: Duration) {
@@ -34,7 +38,7 @@ impl SiteWorld<'_> {
     }
 
     pub(super) fn isolate_for_force_leave(&mut self, id: HostId) {
-        self.operate_now(id, Operation::Isolate(OPERATOR_DELAY + REMOVAL_GOSSIP * 2));
+        self.operate_now(id, Operation::Isolate(FORCE_LEAVE_ISOLATION));
         self.plan(OPERATOR_DELAY, Event::ForceLeave(id));
     }
 
