@@ -73,6 +73,9 @@ impl<'a> Services<'a> {
         let (mut retirements, mut in_files) = (None, None);
         for (name, age) in view.departures.services(cx.clock.now) {
             // Most departures leave other instances, and then no list has to be searched.
+            if services.get(name).is_some_and(Service::is_available) {
+                continue;
+            }
             let is_in_file = in_files
                 .get_or_insert_with(|| view.features.files.report().named_services())
                 .contains(&*name.to_ascii_lowercase());
