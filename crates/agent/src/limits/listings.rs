@@ -18,6 +18,9 @@ pub(crate) const STEP_BYTES: usize = 256 << 10;
 /// apart than this encode their pieces themselves.
 pub(crate) const LISTING_CACHE_BYTES: usize = 8 << 20;
 
+/// Bytes of the snapshots that nobody reads, for RPC. Each has a copy of all members, so a large cluster keeps only the latest.
+pub(crate) const RPC_SNAPSHOT_BYTES: usize = 1 << 20;
+
 /// Bytes at the beginning of a list that are kept for a later client. The rest is kept only while several clients read it.
 pub(crate) const LISTING_KEPT_BYTES: usize = 2 << 20;
 

@@ -28,6 +28,9 @@ pub(crate) trait List: Debug {
     /// All that decides the bytes, beside the state of the cluster.
     type Key: Clone + Debug + Ord;
 
+    /// Bytes of snapshots above which a new list displaces those that nobody reads.
+    const KEPT_BYTES: usize = LISTING_CACHE_BYTES;
+
     /// Does one step. Returns whether the list ends with it.
     fn step(&mut self, step: &mut Step) -> bool;
 
@@ -121,7 +124,7 @@ impl<L: List> Listings<L> {
             None => {}
         }
 
-        let id = self.insert(snapshot());
+        let id = self.insert(snapshot);
         self.current.insert(key, (version, id));
         self.reader(id)
     }
@@ -129,18 +132,20 @@ impl<L: List> Listings<L> {
     /// Begins to read a list that is not kept for later clients. It joins the readers of one that `is_same` accepts.
     pub(crate) fn share(&mut self, is_same: impl Fn(&L) -> bool, snapshot: impl FnOnce() -> L) -> Reader {
         let known = self.transient.iter().copied().find(|id| is_same(&self.lists[id].list));
-        let id = known.unwrap_or_else(|| self.insert(snapshot()));
+        let id = known.unwrap_or_else(|| self.insert(snapshot));
         self.transient.insert(id);
         self.reader(id)
     }
 
-    fn insert(&mut self, list: L) -> u64 {
+    /// Makes room first, so that the memory of old snapshots serves the new one.
+    fn insert(&mut self, snapshot: impl FnOnce() -> L) -> u64 {
         self.drop_transient();
-        if self.weight > LISTING_CACHE_BYTES {
+        if self.weight > L::KEPT_BYTES {
             self.drop_current(|entry| !entry.has_readers());
         }
 
         // A snapshot costs about one look at an element for each of its cache lines.
+        let list = snapshot();
         let bytes = list.weight() + size_of::<Entry<L>>();
         self.work += bytes / 64;
         self.weight += bytes;

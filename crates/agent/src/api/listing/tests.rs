@@ -14,6 +14,8 @@ struct Values {
 impl List for Values {
     type Key = u8;
 
+    const KEPT_BYTES: usize = 10_000;
+
     fn step(&mut self, step: &mut Step) -> bool {
         step.prepare(&mut self.prepared, self.all.len(), |_, step| step.spend(1))
             && step.json(self.frame, self.all.len(), |unit, step| {
@@ -60,6 +62,17 @@ fn read(listings: &mut Listings<Values>, readers: Vec<Reader>) -> Vec<Vec<u8>> {
         listings.end_input(Instant::ORIGIN);
     }
     bodies
+}
+
+#[test]
+fn large_snapshot_without_readers_gives_way_to_the_next() {
+    let mut listings = Listings::default();
+    let mut kept_after = |key, length| {
+        drop(listings.open(key, [0, 0], || values(vec![Value::Null; length], Frame::array(false))));
+        listings.lists.len()
+    };
+    assert_eq!([kept_after(0, 10), kept_after(1, 10), kept_after(2, 20_000)], [1, 2, 3]);
+    assert_eq!([kept_after(3, 20_000), kept_after(4, 20_000)], [1, 1]);
 }
 
 proptest! {

@@ -8,6 +8,7 @@ use crate::api::listing::by_service::ByService;
 use crate::api::listing::{List, Listings, Reader, Step};
 use crate::client::instances;
 use crate::cx::Cx;
+use crate::limits::RPC_SNAPSHOT_BYTES;
 use crate::model::filter::Filter;
 use crate::model::records;
 use crate::model::service::{Instance, Provider, ServiceName};
@@ -175,6 +176,8 @@ impl RpcList {
 
 impl List for RpcList {
     type Key = Key;
+
+    const KEPT_BYTES: usize = RPC_SNAPSHOT_BYTES;
 
     fn step(&mut self, step: &mut Step) -> bool {
         if !self.sections.iter_mut().all(|section| section.count(step)) {
