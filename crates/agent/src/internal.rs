@@ -7,7 +7,7 @@ pub mod agent {
     pub use crate::agent::catalog::CATALOG_MARK;
     pub use crate::agent::claim::{copied_files, store_log};
     pub use crate::agent::new_extended;
-    pub use crate::agent::{has_lease, knows_instances, lists};
+    pub use crate::agent::{has_lease, has_stale_services, knows_instances, lists};
     pub use crate::features::cluster::EXIT_RESTART;
 }
 

@@ -55,6 +55,10 @@ macro_rules! request_enum {
         }
 
         impl $enum {
+            /// The names of all commands.
+            #[doc(hidden)]
+            pub const COMMANDS: &[&str] = &[$($command),+];
+
             /// Name of the command in the protocol.
             pub fn command(&self) -> &[u8] {
                 match self {

@@ -409,6 +409,11 @@ pub fn knows_instances(agent: &Agent) -> bool {
     agent.knows_instances()
 }
 
+/// Whether an agent cannot trust its view of services, so that its consumers refuse to answer.
+pub fn has_stale_services(agent: &Agent) -> bool {
+    agent.features.cluster.report().incomplete.is_some() || !agent.knows_instances()
+}
+
 /// Whether this client may hold a duty, and holds a lease or waits for one.
 pub fn has_lease(agent: &Agent, conn: crate::io::Conn) -> bool {
     agent.features.duties.report().has_lease(conn)
