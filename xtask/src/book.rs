@@ -4,6 +4,7 @@
 //! the source is a copy of just those, at their usual places.
 
 use crate::{dist, links};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs, io};
@@ -57,20 +58,34 @@ fn prepare(work: &Path) -> io::Result<()> {
     }
     fs::create_dir_all(work.join("src"))?;
     fs::write(work.join("book.toml"), SETTINGS)?;
-    fs::write(work.join("src/SUMMARY.md"), summary(&fs::read_to_string(crate::root().join(links::INDEX))?))
+    let mut indexes = Indexes::new();
+    for index in links::INDEXES {
+        indexes.insert(index, fs::read_to_string(crate::root().join(index))?);
+    }
+    fs::write(work.join("src/SUMMARY.md"), summary(&indexes))
 }
 
-/// Each section of the index becomes a part, and each item a chapter.
-fn summary(index: &str) -> String {
+/// The text of each index by its path.
+type Indexes = BTreeMap<&'static str, String>;
+
+fn summary(indexes: &Indexes) -> String {
+    let chapters = chapters(links::INDEX, indexes);
+    format!("# Summary\n\n[Villein](README.md)\n[Contents]({})\n{chapters}", links::INDEX)
+}
+
+/// Each section of an index becomes a part, and each item a chapter. An item that is an index is followed by its own.
+fn chapters(index: &str, indexes: &Indexes) -> String {
     let entry = |line: &str| {
         if let Some(part) = line.strip_prefix("## ") {
             return Some(format!("\n# {part}\n\n"));
         }
-        let (title, rest) = line.strip_prefix("- [")?.split_once("](")?;
-        Some(format!("- [{title}]({})\n", links::resolve(links::INDEX, rest.split_once(')')?.0)))
+        let item = line.trim_start_matches(|letter: char| letter.is_ascii_digit());
+        let (title, rest) =
+            item.strip_prefix("- [").or_else(|| item.strip_prefix(". ["))?.split_once("](")?;
+        let page = links::resolve(index, rest.split_once(')')?.0);
+        Some(format!("- [{title}]({page})\n{}", chapters(&page, indexes)))
     };
-    let chapters: String = index.lines().filter_map(entry).collect();
-    format!("# Summary\n\n[Villein](README.md)\n[Contents]({})\n{chapters}", links::INDEX)
+    indexes.get(index).map_or("", String::as_str).lines().filter_map(entry).collect()
 }
 
 #[cfg(test)]
@@ -79,7 +94,15 @@ mod tests {
 
     #[test]
     fn summary_has_the_items_of_the_index() {
-        let summary = summary("# Manual\nSee [a](a).\n## Use\n- [B](guides/b): what (more)\n- [C](../C)\n");
+        let index = "# Manual\nSee [a](a).\n## Use\n- [B](guides/b): what (more)\n- [C](../C)\n";
+        let summary = summary(&Indexes::from([(links::INDEX, index.to_owned())]));
         assert!(summary.ends_with(".md)\n\n# Use\n\n- [B](docs/guides/b)\n- [C](C)\n"), "{summary}");
+    }
+
+    #[test]
+    fn summary_has_numbered_items_and_further_indexes() {
+        let first = (links::INDEX, "1. [A](a/index)\n2. [B](b)\n".to_owned());
+        let summary = summary(&Indexes::from([first, ("docs/a/index", "- [C](c)\n".to_owned())]));
+        assert!(summary.ends_with("- [A](docs/a/index)\n- [C](docs/a/c)\n- [B](docs/b)\n"), "{summary}");
     }
 }

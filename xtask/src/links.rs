@@ -6,8 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-/// The page that indexes the manual.
+/// The first page of the manual.
 pub(crate) const INDEX: &str = "docs/README.md";
+
+/// The pages that list the manual's pages. The first one also lists the others.
+pub(crate) const INDEXES: [&str; 3] = [INDEX, "docs/reference/README.md", "docs/internals/README.md"];
 
 /// Directories without files of ours: build output, fuzzer inputs, and what earlier releases wrote.
 const SKIPPED: [&str; 5] = [".git", "target", "corpus", "artifacts", "released"];
@@ -15,7 +18,7 @@ const SKIPPED: [&str; 5] = [".git", "target", "corpus", "artifacts", "released"]
 /// Every file by its path relative to the workspace root. A binary file has no text.
 type Files = BTreeMap<String, String>;
 
-/// Reports broken links, and pages that the index does not link to.
+/// Reports broken links, and pages that no index links to.
 pub(crate) fn check(root: &Path, problems: &mut Vec<String>) {
     let mut files = Files::new();
     read(root, "", &mut files);
@@ -62,7 +65,7 @@ fn broken(files: &Files) -> Vec<String> {
         for (line, link) in if is_markdown(name) { links(text) } else { Vec::new() } {
             let (path, anchor) = link.split_once('#').unwrap_or((&link, ""));
             let path = resolve(name, &decode(path));
-            if name == INDEX {
+            if INDEXES.contains(&name.as_str()) {
                 indexed.insert(path.clone());
             }
             found.push((line, path, decode(anchor)));
@@ -317,5 +320,13 @@ mod tests {
     #[test]
     fn every_page_must_be_in_the_index() {
         assert_eq!(problems("docs/guides/new.md", ""), ["docs/README.md: no link to docs/guides/new.md"]);
+    }
+
+    #[test]
+    fn further_index_counts_for_its_pages() {
+        let files =
+            [(INDEX, "[a](reference/README.md)"), (INDEXES[1], "[b](b.md)"), ("docs/reference/b.md", "")];
+        let files = files.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
+        assert_eq!(broken(&files), [""; 0]);
     }
 }
