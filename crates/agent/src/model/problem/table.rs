@@ -424,7 +424,7 @@ problems! {
         /// A host has refused to store a plain value, because it [lacks the setting](../guides/secrets.md#a-host-without-the-setting) for a
         /// prefix that another host encrypts. The problem ends with that setting, or an hour after the last refusal.
         EncryptedPrefixMissing = "encrypted-prefix-missing": Warning, STORE, Described, [missing_prefix], has_own_alert: true;
-        /// [Copies of the store have differed](../guides/voters.md#copies-that-differ). The problem stays until you dismiss it.
+        /// [Copies of the store have differed](store.md#copies-that-differ). The problem stays until you dismiss it.
         StoreDiverged = "store-diverged": Critical, VOTERS, Part("the copies of the store"), [diverged_store],
             maintenance: Never;
         /// Members of one cluster use different stores, so a duty can run twice.
