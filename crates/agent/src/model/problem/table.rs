@@ -203,7 +203,7 @@ problems! {
         /// An instance does not listen on the address to which clients are sent.
         InstanceWrongAddress = "instance-wrong-address": Warning, SERVICE, Instance, [listens_elsewhere],
             has_own_alert: true, repair: Repair::InstanceHealthy;
-        /// A MySQL server has [banned the host](../guides/service-discovery.md#mysql-and-mariadb) that checks it. The instance stays in service.
+        /// A MySQL server has [banned the host](services.md#mysql-and-mariadb) that checks it. The instance stays in service.
         InstanceBansHost = "instance-bans-host": Warning, SERVICE, Instance, [mysql_ban, probed_mysql],
             has_own_alert: true, repair: Repair::Unknowable;
         /// A container or registration [is not announced](../guides/containers.md#troubleshooting), because it is invalid, conflicts
@@ -215,9 +215,9 @@ problems! {
         CheckFailing = "check-failing": Warning, CHECK, Check, [failing_check, path_as_host_check], repair: Repair::HostInService;
         /// A host check keeps failing and recovering.
         CheckFlapping = "check-flapping": Warning, CHECK, Check, [flapping_check], repair: Repair::HostInService;
-        /// An agent has dropped instances, because the cluster is far above its [limit](../guides/service-discovery.md#limits).
+        /// An agent has dropped instances, because the cluster is far above its [limit](services.md#limits).
         CatalogFull = "catalog-full": Critical, SETTINGS, Host, [full_catalog], has_own_alert: true;
-        /// A host is at its [limit](../guides/service-discovery.md#limits) of instances, so it cannot announce its duties, its handlers of
+        /// A host is at its [limit](services.md#limits) of instances, so it cannot announce its duties, its handlers of
         /// `problem` or its HTTPS ports. Other hosts may then miss a duty's leader or standby, notify twice, or scrape plain HTTP.
         HostListFull = "host-list-full": Warning, SETTINGS, Host, [full_list], has_own_alert: true;
         /// A reboot has dropped the instances that applications had registered.
@@ -310,7 +310,7 @@ problems! {
         FileMountsUnseen = "file-mounts-unseen": Info, FILE, Part("generated files"), [unseen_mounts], has_own_alert: true;
         /// A host [cannot connect](generated-files.md#unreachable-backends) to healthy backends that its generated file lists. They stay in the file.
         BackendUnreachable = "backend-unreachable": Warning, FILE, File, [unreachable_backend], has_own_alert: true;
-        /// A file with `probe_backends` lists a backend at port 3306, so MySQL may [ban the host](../guides/service-discovery.md#mysql-and-mariadb).
+        /// A file with `probe_backends` lists a backend at port 3306, so MySQL may [ban the host](services.md#mysql-and-mariadb).
         BackendMayBan = "backend-may-ban": Warning, FILE, File, [probed_mysql], has_own_alert: true;
         /// A name or tag of a member does not fit the format of a generated file.
         FileContents = "file-contents": Warning, FILE, FileContents, [file_warning], has_own_alert: true;
