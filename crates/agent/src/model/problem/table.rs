@@ -244,7 +244,7 @@ problems! {
         FilterSeesOneHost = "filter-sees-one-host": Info, SETTINGS, Part("the Consul API"), [partial_filter], has_own_alert: true;
     }
     "Sites" {
-        /// A [site check](../guides/monitoring.md#check-the-site-itself) fails. This is a warning while it fails only intermittently.
+        /// A [site check](../guides/site-checks.md) fails. This is a warning while it fails only intermittently.
         SiteDown = "site-down": Critical | Warning, SITE, Site,
             [failing_site, redirecting_site, refusing_site, erring_site, site_without_text, site_with_tls_error, unresolved_site, silent_site, unreachable_site_address],
             scope: Cluster, maintenance: Never, repair: Repair::SiteAnswers;
@@ -327,7 +327,7 @@ problems! {
         /// failover would change the addresses that answer.
         DutyAddressesDiffer = "duty-addresses-differ": Warning, STANDBY, Duty, [differing_addresses],
             scope: Cluster, maintenance: Never, has_own_alert: true, repair: Repair::DutyHasStandby;
-        /// A duty has had three unplanned [moves](../guides/monitoring.md#moves-of-duties) within 30 minutes.
+        /// A duty has had three unplanned [moves](status.md#moves-of-duties) within 30 minutes.
         DutyFlapping = "duty-flapping": Warning, MOVES, Duty, [flapping_duty],
             scope: Cluster, maintenance: Never, repair: Repair::DutyHasLeader;
         /// A host cannot run a duty. A failing command or a frozen guard is a warning, and a failing check is only information.
