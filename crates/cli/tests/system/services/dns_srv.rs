@@ -114,7 +114,7 @@ fn haproxy_fills_a_server_template() {
         return;
     }
     let mut site = Site::new("srv-haproxy");
-    let file = site.configuration("load-balancers.md", "server-template");
+    let file = site.configuration("haproxy-dns.md", "server-template");
     let _haproxy = site.start(site.command("host", "haproxy").args(["-db", "-f", &file]));
     site.is_followed();
 }
