@@ -7,6 +7,45 @@ use indicatif::ProgressBar;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
+/// Number of failures that a campaign shrinks.
+pub(crate) const FAILURES_SHRUNK: u64 = 10;
+
+/// Removes parts of a failing world until it needs each of the rest. `fails` runs the world with these parts.
+pub(crate) fn shrink<P, F>(parts: &mut Vec<P>, failure: &mut F, fails: impl Fn(&[P]) -> Option<F>) {
+    loop {
+        let before = parts.len();
+        for at in (0..before).rev() {
+            let part = parts.remove(at);
+            match fails(parts) {
+                Some(smaller) => *failure = smaller,
+                None => parts.insert(at, part),
+            }
+        }
+        if parts.len() == before {
+            return;
+        }
+    }
+}
+
+/// Shrinks a failing world by whole kinds of faults, and returns those that it does not need. `fails` runs it without these.
+pub(crate) fn needless_faults<K: Copy + PartialEq>(
+    all: &[K],
+    without: &[K],
+    failure: &mut String,
+    fails: impl Fn(&[K]) -> Option<String>,
+) -> Vec<K> {
+    let others = |kinds: &[K]| all.iter().copied().filter(|kind| !kinds.contains(kind)).collect::<Vec<K>>();
+    let mut needed = others(without);
+    shrink(&mut needed, failure, |needed| fails(&others(needed)));
+    others(&needed)
+}
+
+/// The option that leaves these kinds of faults out, after a space; empty if there are none.
+pub(crate) fn without_flag(names: impl Iterator<Item = String>) -> String {
+    let names: Vec<String> = names.collect();
+    if names.is_empty() { String::new() } else { format!(" --without={}", names.join(",")) }
+}
+
 /// Runs so many worlds on all cores, and prints the failure that any of them returns.
 pub(crate) fn run(seed: &Seed, worlds: u64, is_traced: bool, world: impl Fn(Seed) -> Option<String> + Sync) {
     let next = AtomicU64::new(0);
@@ -61,6 +100,15 @@ impl Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failure_is_shrunk_to_the_faults_that_it_needs() {
+        let fails =
+            |without: &[u8]| (!without.contains(&2) && !without.contains(&4)).then(|| format!("{without:?}"));
+        let mut failure = String::new();
+        assert_eq!(needless_faults(&[1, 2, 3, 4, 5], &[5], &mut failure, fails), [1, 3, 5]);
+        assert_eq!(failure, "[1, 3, 5]");
+    }
 
     #[test]
     fn verdict_states_the_sizes_that_ran() {

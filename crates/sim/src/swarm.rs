@@ -19,6 +19,7 @@ use crate::report::numbers::{count, seconds};
 use crate::say;
 use crate::seed::Seed;
 use crate::world::Watcher;
+use clap::ValueEnum;
 use coverage::Coverage;
 use options::Options;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -83,8 +84,20 @@ pub fn run_with_size(seed: &Seed, arguments: &Campaign, nodes: Option<usize>) ->
     campaign::run(seed, arguments.seeds, arguments.trace, |seed| {
         let options = Options::draw(&seed, nodes);
         let (size, outcome) = (options.size(), live_safely(&seed, &options, &without, arguments.trace));
-        let failure = tally.lock().expect("nobody panics while holding it").add(size, outcome)?;
-        Some(format!("{failure}\n    {}", again(&seed, arguments, nodes)))
+        let mut tally = tally.lock().expect("nobody panics while holding it");
+        let mut failure = tally.add(size, outcome)?;
+        let failures = tally.verdict.failures;
+        drop(tally);
+
+        let mut without = arguments.without.clone();
+        if failures <= campaign::FAILURES_SHRUNK && !arguments.trace {
+            let fails = |without: &[Fault]| {
+                let outcome = live_safely(&seed, &options, &without.iter().copied().collect(), false);
+                Tally::default().add(size, outcome)
+            };
+            without = campaign::needless_faults(Fault::value_variants(), &without, &mut failure, fails);
+        }
+        Some(format!("{failure}\n    {}", again(&seed, &without, nodes)))
     });
 
     let tally = tally.into_inner().expect("nobody panicked while holding it");
@@ -115,9 +128,8 @@ pub fn digests() -> String {
 }
 
 /// Command that reproduces a world.
-fn again(seed: &Seed, arguments: &Campaign, nodes: Option<usize>) -> String {
-    let faults: Vec<String> = arguments.without.iter().copied().map(Fault::name).collect();
-    let without = if faults.is_empty() { String::new() } else { format!(" --without {}", faults.join(",")) };
+fn again(seed: &Seed, without: &[Fault], nodes: Option<usize>) -> String {
+    let without = campaign::without_flag(without.iter().copied().map(Fault::name));
     let nodes = nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
     format!("cargo xtask sim swarm --seeds 1 --seed '{seed}'{nodes}{without} --trace")
 }

@@ -45,16 +45,19 @@ pub fn run(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
 /// The same without these kinds of faults.
 #[doc(hidden)]
 pub fn run_without(seed: &Seed, worlds: u64, without: &[Fault], is_traced: bool) -> bool {
-    let names: Vec<String> = without.iter().copied().map(Fault::name).collect();
-    let flag = if names.is_empty() { String::new() } else { format!(" --without={}", names.join(",")) };
     let tally = Mutex::new(Tally::default());
     campaign::run(seed, worlds, is_traced, |seed| {
         let outcome = world::live(&seed, None, without, is_traced);
-        tally.lock().expect("nobody panics while holding it").add(&outcome);
-        Some(format!(
-            "{}\n    cargo xtask sim leases --seeds 1 --seed '{seed}'{flag} --trace",
-            outcome.broken?
-        ))
+        let failures = tally.lock().expect("nobody panics while holding it").add(&outcome);
+        let mut failure = outcome.broken?;
+
+        let mut without = without.to_vec();
+        if failures <= campaign::FAILURES_SHRUNK && !is_traced {
+            let fails = |without: &[Fault]| world::live(&seed, None, without, false).broken;
+            without = campaign::needless_faults(&Fault::ALL, &without, &mut failure, fails);
+        }
+        let flag = campaign::without_flag(without.into_iter().map(Fault::name));
+        Some(format!("{failure}\n    cargo xtask sim leases --seeds 1 --seed '{seed}'{flag} --trace"))
     });
 
     let tally = tally.into_inner().expect("nobody panicked while holding it");
@@ -66,12 +69,14 @@ pub fn run_without(seed: &Seed, worlds: u64, without: &[Fault], is_traced: bool)
 }
 
 impl Tally {
-    fn add(&mut self, outcome: &world::Outcome) {
+    /// Adds a world, and returns the number of failures so far.
+    fn add(&mut self, outcome: &world::Outcome) -> u64 {
         self.verdict.add(outcome.hosts, outcome.broken.is_some());
         self.time += outcome.time.as_secs_f64();
         self.inputs += outcome.inputs;
         outcome.struck.iter().for_each(|fault| *self.struck.entry(*fault).or_default() += 1);
         outcome.checked.iter().for_each(|(rule, count)| *self.checked.entry(rule).or_default() += count);
+        self.verdict.failures
     }
 
     fn summary(&self, gaps: &[String]) -> String {

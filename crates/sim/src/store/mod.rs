@@ -38,6 +38,7 @@ use faults::Fault;
 use rules::Check;
 pub(crate) use rules::describe;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use world::{Options, Outcome, simulate};
 
 /// Purpose, in one line.
@@ -50,13 +51,22 @@ const WHOLE: u64 = 400;
 pub fn run(seed: &Seed, worlds: u64, without: &[String], is_traced: bool) -> Result<bool, String> {
     let faults = without.iter().map(|name| parse(name)).collect::<Result<_, _>>()?;
     let options = Options { without: faults, is_traced, ..Options::default() };
-    let flag = if without.is_empty() { String::new() } else { format!(" --without={}", without.join(",")) };
-    let outcomes = Mutex::new(Vec::new());
+    let (outcomes, failures) = (Mutex::new(Vec::new()), AtomicU64::new(0));
     campaign::run(seed, worlds, is_traced, |seed| {
         let outcome = simulate(&seed, &options);
         let broken = outcome.broken.clone();
         outcomes.lock().expect("no thread panics while holding it").push(outcome);
-        Some(format!("{}\n    cargo xtask sim store --seeds 1 --seed '{seed}'{flag} --trace", broken?))
+        let mut failure = broken?;
+
+        let mut without = options.without.clone();
+        if failures.fetch_add(1, Ordering::Relaxed) < campaign::FAILURES_SHRUNK && !is_traced {
+            let fails = |without: &[Fault]| {
+                simulate(&seed, &Options { without: without.to_vec(), ..Options::default() }).broken
+            };
+            without = campaign::needless_faults(Fault::ALL, &without, &mut failure, fails);
+        }
+        let flag = campaign::without_flag(without.into_iter().map(fault_name));
+        Some(format!("{failure}\n    cargo xtask sim store --seeds 1 --seed '{seed}'{flag} --trace"))
     });
 
     let outcomes = outcomes.into_inner().expect("no thread panicked while holding it");
@@ -74,13 +84,17 @@ fn parse(name: &str) -> Result<Fault, String> {
 
 /// The kinds of faults, as `--without` spells them.
 pub fn fault_names() -> Vec<String> {
+    Fault::ALL.iter().copied().map(fault_name).collect()
+}
+
+fn fault_name(fault: Fault) -> String {
     let spell = |(at, letter): (usize, char)| {
         (at > 0 && letter.is_ascii_uppercase())
             .then_some('-')
             .into_iter()
             .chain([letter.to_ascii_lowercase()])
     };
-    Fault::ALL.iter().map(|fault| format!("{fault:?}").char_indices().flat_map(spell).collect()).collect()
+    format!("{fault:?}").char_indices().flat_map(spell).collect()
 }
 
 /// Prints the counts, and returns whether the campaign has passed.
