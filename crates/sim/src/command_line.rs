@@ -341,6 +341,7 @@ mod tests {
             ("digests --seed=2", "it takes none"),
             ("agents --elections --omit=wipe", "`agents --elections` does not use the option --omit"),
             ("agents --operator --bootstrap", "`agents --bootstrap` does not use the option --operator"),
+            ("agents --operator --aim=StatusIsClean", "`agents --operator` does not use the option --aim"),
             ("agents --servers=3", "`agents` does not use the option --servers"),
             ("settings --zone-loss=1", "add --zones=2"),
             ("swarm --seeds=0", "--seeds"),

@@ -5,7 +5,9 @@ pub mod agents {
     pub use crate::agents::{
         ABOUT, Options,
         incident::{Background, Incident, IncidentKind},
-        plan::{Operation, Plan, ReaderRole, Role, Scope, Service, Step},
+        plan::{
+            Ending, Features, KeyChange, Operation, Plan, ReaderRole, Role, Scope, Service, Step, Template,
+        },
         planted::Fault,
         rollout::run as run_rollout,
         rules::{Rule, Violation},

@@ -2,8 +2,8 @@
 //!
 //! Two rules look at the disks: they never hold a second store, and in the end each holds the first.
 
+use super::episodes::{self, Outcome, Selection};
 use super::plan::{Operation, Plan, Role, Step, Store};
-use super::run_worlds;
 use super::site::keys::stored;
 use super::site::{Event, SiteWorld};
 use crate::host::addr;
@@ -24,6 +24,12 @@ const OUTAGE: Duration = Duration::from_secs(150);
 const BOOT: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_mins(10);
 
+/// Most faults before a founder has begun, and the number of the last episode, in which all join addresses are rebuilt.
+const EARLY: usize = 3;
+const REBUILD: usize = EARLY + 5;
+
+const SECOND_STORE: &str = "there is a second store";
+
 type Verdict = Result<(), String>;
 
 struct Trial<'a> {
@@ -36,23 +42,19 @@ struct Trial<'a> {
 }
 
 /// Runs so many worlds, and returns whether both rules held in each.
-pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
-    let tally = run_worlds(seed, worlds, |seed, tally| {
-        let plan = plan(&seed, EXPECTED + seed.rng("size").below(4));
-        let mut trial = Trial::new(&plan, is_traced);
-        let verdict = trial.run();
-        tally.lock().expect("no worker panics").add(
-            plan.roles.len(),
-            verdict.is_err(),
-            &trial.world.env.coverage,
-            trial.world.inputs,
-        );
-        Some(format!(
-            "{}\n    cargo xtask sim agents --bootstrap --seeds 1 --seed '{seed}' --trace",
-            verdict.err()?
-        ))
+pub(super) fn campaign(seed: &Seed, worlds: u64, selection: &Selection) -> bool {
+    episodes::campaign(seed, worlds, ("--bootstrap", REBUILD), selection, &run).print(std::iter::empty())
+}
+
+pub(super) fn run(seed: &Seed, selection: &Selection) -> Outcome {
+    let hosts = EXPECTED + seed.rng("size").below(4);
+    let plan = Plan { records_usage: selection.records_usage, ..plan(seed, hosts) };
+    let mut trial = Trial::new(&plan, selection.is_traced);
+    let violation = trial.run(selection).err().map(|what| {
+        let rule = if what == SECOND_STORE { "OneStore" } else { "StoreEverywhere" };
+        (rule.to_owned(), what)
     });
-    tally.print(std::iter::empty())
+    Outcome::of(trial.world, hosts, violation)
 }
 
 fn plan(seed: &Seed, hosts: usize) -> Plan {
@@ -76,21 +78,32 @@ impl<'a> Trial<'a> {
         Trial { world, rng, hosts, seeds, store: None }
     }
 
-    fn run(&mut self) -> Verdict {
-        for _ in 0..self.rng.below(4) {
+    /// Begins an episode, unless it is left out.
+    fn begin(&mut self, selection: &Selection, number: usize) -> bool {
+        selection.episode(&self.world.env.plan.seed, number).map(|rng| self.rng = rng).is_some()
+    }
+
+    fn run(&mut self, selection: &Selection) -> Verdict {
+        for number in 1..=self.rng.below(EARLY + 1) {
+            if !self.begin(selection, number) {
+                continue;
+            }
             let pause = self.rng.duration_below(OUTAGE / 2);
             self.pass_until(pause, Trial::has_begun)?;
             self.disturb();
         }
         // The moments after a founder's first write are the dangerous ones.
         self.pass_until(PATIENCE, Trial::has_begun)?;
-        for longest in [LOOKS[0] * 4, LOOKS[1], BOOT, OUTAGE / 4] {
+        for (number, longest) in (EARLY + 1..REBUILD).zip([LOOKS[0] * 4, LOOKS[1], BOOT, OUTAGE / 4]) {
+            if !self.begin(selection, number) {
+                continue;
+            }
             let pause = self.rng.duration_below(longest);
             self.pass_until(pause, |_| false)?;
             self.disturb();
         }
         self.settle()?;
-        if self.seeds.len() < self.hosts.len() && self.rng.below(3) == 0 {
+        if self.begin(selection, REBUILD) && self.seeds.len() < self.hosts.len() && self.rng.below(3) == 0 {
             self.pass_until(OUTAGE + BOOT, |_| false)?;
             // Beyond the limit, it takes either the ID or another member that gets through.
             let is_named = self.rng.below(2) == 0;
@@ -167,7 +180,7 @@ impl<'a> Trial<'a> {
             self.world.run_until(end.min(self.world.now + LOOKS[usize::from(self.has_begun())]));
             for id in &self.hosts {
                 if self.store_on(*id).is_some_and(|store| *self.store.get_or_insert(store) != store) {
-                    return Err("there is a second store".to_owned());
+                    return Err(SECOND_STORE.to_owned());
                 }
             }
         }
@@ -182,9 +195,7 @@ mod tests {
     #[test]
     #[ignore = "slow"]
     fn only_store_id_stops_hosts_that_were_all_rebuilt() {
-        for (is_named, expected) in
-            [(false, "there is a second store"), (true, "a host has no store after 600s")]
-        {
+        for (is_named, expected) in [(false, SECOND_STORE), (true, "a host has no store after 600s")] {
             let plan = plan(&Seed::new("limit"), EXPECTED);
             let mut trial = Trial::new(&plan, false);
             assert_eq!(trial.settle(), Ok(()));

@@ -6,6 +6,7 @@
 
 mod bootstrap;
 pub(crate) mod elections;
+mod episodes;
 pub(crate) mod fleet;
 pub(crate) mod handwritten;
 pub(crate) mod incident;
@@ -19,20 +20,24 @@ pub(crate) mod rules;
 pub(crate) mod run;
 mod site;
 mod truth;
+mod usage;
 pub(crate) mod world;
 
+use self::episodes::Selection;
 use self::partial::Partial;
 use self::plan::{Ending, Kind, Plan, Store};
 use self::planted::Fault;
-use self::rules::Rule;
+use self::rules::{Rule, Violation};
 use self::run::{Coverage, Outcome};
-use crate::campaign::{self, Verdict};
+use crate::campaign::{self, FAILURES_SHRUNK, Verdict};
 use crate::report::numbers::count;
 use crate::say;
 use crate::seed::Seed;
 use clap::ValueEnum;
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use villein_core::time::Instant;
 
 /// Purpose, in one line.
 pub const ABOUT: &str = "check whole agents under overlapping drains, restarts, reloads and disk failures";
@@ -40,8 +45,8 @@ pub const ABOUT: &str = "check whole agents under overlapping drains, restarts, 
 /// Number of worlds from which on a campaign fails if an operation or a rule never came up.
 const FULL_CAMPAIGN: u64 = 200;
 
-/// Number of failures that a campaign shrinks and prints.
-const FAILURES_SHOWN: u64 = 10;
+/// Number of worlds from which on it also fails if a rule is rare, and no world aims at it.
+const LONG_CAMPAIGN: u64 = 1000;
 
 /// Number of worlds in which a planted fault must be found.
 const SEARCH: u64 = 5000;
@@ -52,7 +57,7 @@ pub struct Options {
     /// Comma-separated kinds of operations to omit
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_enum)]
     omit: Vec<Kind>,
-    /// Run only the operations with these numbers, as printed in a failure report
+    /// Run only the operations or episodes with these numbers, as printed in a failure report
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     only: Option<Vec<usize>>,
     /// Run `villein init` in each world, instead of a fifth of them
@@ -61,6 +66,12 @@ pub struct Options {
     /// End each world in this way, instead of a tenth of them in full
     #[arg(long, value_name = "ENDING", value_enum)]
     ending: Option<Ending>,
+    /// Let every world aim at this rule, instead of a fifth at rules that seldom apply
+    #[arg(long, value_name = "RULE", value_enum)]
+    aim: Option<Rule>,
+    /// Save the plan of each failing world in this directory
+    #[arg(long, value_name = "DIR")]
+    keep: Option<PathBuf>,
     /// Check only this rule
     #[arg(long, value_name = "RULE", value_enum)]
     rule: Option<Rule>,
@@ -102,20 +113,50 @@ impl Options {
         if self.rollout.is_some() {
             ("rollout", &["seed", "servers", "trace"])
         } else if self.elections {
-            ("elections", &["seed", "seeds", "trace"])
+            ("elections", &["seed", "seeds", "only", "trace"])
         } else if self.bootstrap {
-            ("bootstrap", &["seed", "seeds", "trace"])
+            ("bootstrap", &["seed", "seeds", "only", "trace"])
         } else if self.operator {
-            ("operator", &["seed", "seeds", "procedure", "trace"])
+            ("operator", &["seed", "seeds", "procedure", "only", "trace"])
         } else if self.plan.is_some() {
             ("plan", &["omit", "only", "store", "ending", "rule", "trace"])
         } else if self.print_plan {
-            ("print-plan", &["seed", "seeds", "omit", "only", "store", "ending", "rule"])
+            ("print-plan", &["seed", "seeds", "omit", "only", "store", "ending", "aim", "rule"])
         } else if self.planted {
             ("planted", &["seed"])
         } else {
-            ("", &["seed", "seeds", "omit", "only", "store", "ending", "rule", "no-shrink", "trace"])
+            (
+                "",
+                &[
+                    "seed",
+                    "seeds",
+                    "omit",
+                    "only",
+                    "store",
+                    "ending",
+                    "aim",
+                    "keep",
+                    "rule",
+                    "no-shrink",
+                    "trace",
+                ],
+            )
         }
+    }
+
+    fn draw(&self, seed: Seed) -> Plan {
+        self.narrow(if self.aim.is_some() { Plan::draw_aimed(seed, self.aim) } else { Plan::draw(seed) })
+    }
+
+    /// The options that change what a seed draws, each after a space.
+    fn flags(&self) -> String {
+        let flags = [
+            self.store.map(|store| format!(" --store {store:?}").to_lowercase()),
+            self.ending.map(|ending| format!(" --ending {ending:?}").to_lowercase()),
+            self.aim.map(|rule| format!(" --aim {rule:?}")),
+            self.rule.map(|rule| format!(" --rule {rule:?}")),
+        ];
+        flags.into_iter().flatten().collect()
     }
 
     /// The plan without the operations and rules that are not wanted.
@@ -141,20 +182,21 @@ struct Tally {
 
 /// Does what the options ask for, and returns whether that has passed.
 pub fn run(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool {
+    let selection = Selection { only: options.only.clone(), is_traced, records_usage: false };
     if let Some(hosts) = options.rollout {
         let result = rollout::run(seed, hosts, options.servers, is_traced);
         say::line(result.as_ref().unwrap_or_else(|what| what));
         result.is_ok()
     } else if options.elections {
-        elections::campaign(seed, worlds, is_traced)
+        elections::campaign(seed, worlds, &selection)
     } else if options.bootstrap {
-        bootstrap::campaign(seed, worlds, is_traced)
+        bootstrap::campaign(seed, worlds, &selection)
     } else if options.operator {
-        operator::campaign(seed, worlds, options.procedure, is_traced)
+        operator::campaign(seed, worlds, options.procedure, &selection)
     } else if let Some(path) = &options.plan {
         rerun::check(path, options, is_traced)
     } else if options.print_plan {
-        say::line(options.narrow(Plan::draw(seed.clone())).encode().trim_end());
+        say::line(options.draw(seed.clone()).encode().trim_end());
         true
     } else if options.planted {
         Fault::ALL.map(|(fault, rule)| find(seed, fault, rule)).iter().all(|is_found| *is_found)
@@ -166,9 +208,7 @@ pub fn run(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool
 /// Runs random worlds with a planted fault until its rule breaks, and returns whether it did.
 fn find(seed: &Seed, fault: Fault, rule: Rule) -> bool {
     let breaks = |number: &u64| {
-        let plan = Plan::draw_from(Seed::new(format!("{seed}/{number}")), fault.operations());
-        let plan = if Rule::OF_STORE.contains(&rule) { plan.with_store(Store::Managed) } else { plan };
-        let plan = Plan { planted: Some(fault), only_rule: Some(rule), ..fault.adapt(plan) };
+        let plan = fault.draw(Seed::new(format!("{seed}/{number}")), rule);
         run::run(&plan, false).violation.is_some_and(|violation| violation.rule == rule)
     };
     let found = (1..=SEARCH).find(breaks);
@@ -182,29 +222,69 @@ fn find(seed: &Seed, fault: Fault, rule: Rule) -> bool {
 /// Runs so many worlds, and returns whether every rule held in each.
 fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool {
     let tally = run_worlds(seed, worlds, |seed, tally| {
-        let plan = options.narrow(Plan::draw(seed));
-        let Outcome { violation, coverage, inputs } = run::run(&plan, is_traced);
+        let mut plan = options.draw(seed);
+        let Outcome { violation, coverage, inputs, .. } = run::run(&plan, is_traced);
         let failures = tally.lock().expect("no worker panics").add(
             plan.roles.len(),
             violation.is_some(),
             &coverage,
             inputs,
         );
-        let violation = violation.filter(|_| options.no_shrink || failures <= FAILURES_SHOWN)?;
-        Some(if options.no_shrink {
-            format!("{}: {violation}", plan.seed)
+        let mut violation = violation?;
+
+        let is_shrunk = !options.no_shrink && failures <= FAILURES_SHRUNK;
+        if is_shrunk {
+            shrink_steps(&mut plan, &mut violation);
+        }
+        let saved =
+            options.keep.as_ref().map(|directory| format!("\n    {}", keep(&plan, &violation, directory)));
+        let text = if is_shrunk {
+            describe(&plan, &violation, options)
         } else {
-            describe(&shrink(plan, violation.rule))
-        })
+            format!("{}: {violation}", plan.seed)
+        };
+        Some(text + &saved.unwrap_or_default())
     });
+
     let is_full = worlds >= FULL_CAMPAIGN
         && options.omit.is_empty()
-        && options.store.is_none()
-        && options.only.is_none();
+        && options.only.is_none()
+        && options.flags().is_empty();
+    if !is_full {
+        return tally.print(std::iter::empty());
+    }
+
+    // An aimed rule may still be missing from a few hundred worlds.
     let operations = Kind::value_variants().iter().map(|kind| kind.counter());
     let failures = Partial::value_variants().iter().map(|partial| partial.counter());
-    let rules = Rule::COUNTED.into_iter().chain(Rule::OF_STORE).map(Rule::counter);
-    tally.print(operations.chain(failures).chain(rules).filter(|_| is_full))
+    let rules = Rule::counted().filter(|rule| worlds >= LONG_CAMPAIGN || !rule.has_aim()).map(Rule::counter);
+    let has_passed = tally.print(operations.chain(failures).chain(rules));
+
+    let is_rare = |rule: &Rule| tally.coverage.get(&rule.counter()).is_none_or(|times| times * 10 < worlds);
+    let rare: Vec<Rule> =
+        Rule::counted().filter(|rule| worlds >= LONG_CAMPAIGN && !rule.has_aim() && is_rare(rule)).collect();
+    if !rare.is_empty() {
+        say::line(format_args!(
+            "{rare:?} applied in fewer than a tenth of the worlds: add an aim to agents/plan/aims.rs"
+        ));
+    }
+    has_passed && rare.is_empty()
+}
+
+/// Saves a plan, and returns a line that says where.
+fn keep(plan: &Plan, violation: &Violation, directory: &Path) -> String {
+    let name: String = plan
+        .seed
+        .to_string()
+        .chars()
+        .map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '-' })
+        .collect();
+    let path = directory.join(format!("{name}.jsonl"));
+    let text = format!("# {}\n{}", violation.to_string().replace('\n', " "), plan.encode());
+    match fs::create_dir_all(directory).and_then(|()| fs::write(&path, text)) {
+        Ok(()) => format!("the plan is in {}", path.display()),
+        Err(error) => format!("cannot save the plan as {}: {error}", path.display()),
+    }
 }
 
 /// Runs a world for each of so many seeds, on all cores, and prints what each returns.
@@ -243,35 +323,36 @@ impl Tally {
 
 /// Removes operations until the rule holds without any one of the rest.
 pub fn shrink(mut plan: Plan, rule: Rule) -> Plan {
-    loop {
-        let before = plan.steps.len();
-        for at in (0..before).rev() {
-            let step = plan.steps.remove(at);
-            if run::run(&plan, false).violation.is_none_or(|violation| violation.rule != rule) {
-                plan.steps.insert(at, step);
-            }
-        }
-        if plan.steps.len() == before {
-            return plan;
-        }
-    }
+    shrink_steps(&mut plan, &mut Violation { rule, at: Instant::ORIGIN, what: String::new() });
+    plan
+}
+
+fn shrink_steps(plan: &mut Plan, violation: &mut Violation) {
+    let (mut steps, rule) = (std::mem::take(&mut plan.steps), violation.rule);
+    campaign::shrink(&mut steps, violation, |steps| {
+        let smaller = Plan { steps: steps.to_vec(), ..plan.clone() };
+        run::run(&smaller, false).violation.filter(|violation| violation.rule == rule)
+    });
+    plan.steps = steps;
 }
 
 /// The violation of a failing plan, its operations, and the command that reproduces it.
-fn describe(plan: &Plan) -> String {
-    let violation = run::run(plan, false).violation.expect("runs are reproducible");
+fn describe(plan: &Plan, violation: &Violation, options: &Options) -> String {
     let mut lines = vec![violation.to_string()];
     lines.extend(plan.steps.iter().map(|step| format!("    {step}")));
-    // Number 0 selects no further operation.
-    let numbers: Vec<String> = plan.steps.iter().map(|step| step.number.to_string()).collect();
-    let only = if numbers.is_empty() { "0".to_owned() } else { numbers.join(",") };
-    let rule = plan.only_rule.map(|rule| format!(" --rule {rule:?}")).unwrap_or_default();
-    let store = plan.store.map(|store| format!(" --store {store:?}").to_lowercase()).unwrap_or_default();
+    let only = numbers(plan.steps.iter().map(|step| step.number).collect());
     lines.push(format!(
-        "    cargo xtask sim agents --seeds 1 --seed '{}' --only {only}{rule}{store} --trace",
-        plan.seed
+        "    cargo xtask sim agents --seeds 1 --seed '{}' --only {only}{} --trace",
+        plan.seed,
+        options.flags()
     ));
     lines.join("\n")
+}
+
+/// The value of `--only`. Number 0 selects nothing.
+fn numbers(mut all: Vec<usize>) -> String {
+    all.extend(all.is_empty().then_some(0));
+    all.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]

@@ -69,6 +69,9 @@ impl Plan {
             Store::Managed => {
                 // A voter's disk that is restored under the same name is outside the guarantee.
                 self.steps.retain(|step| !matches!(step.operation, Operation::Restore(_)));
+                if self.seed.rng("has secrets").below(4) > 0 {
+                    self.add_secrets();
+                }
                 self.draw_partial_failures();
             }
             Store::Lost => {

@@ -3,11 +3,12 @@
 //! Production code has no test hooks, so each fault is made in the agent's environment, with the effect that the fault in the
 //! agent would have.
 
-use super::plan::{Kind, Operation, Plan};
+use super::plan::{Ending, Kind, Operation, Plan, Store};
 use super::rules::Rule;
 use super::site::SiteHost;
 use super::site::machine::SNAPSHOT;
 use crate::disk::Disk;
+use crate::seed::Seed;
 use villein_core::time::Duration;
 
 const RARE_ISOLATION: [Kind; 16] = rarely(Kind::Isolate);
@@ -86,11 +87,31 @@ pub enum Fault {
     BelievedRemovals,
     /// A file with a key is written only once.
     UnwatchedKey,
+    /// A guard leaves its addresses to expire, and looks for no other holder.
+    StickyAddress,
+    /// An agent takes the revision in its file for the one that the program runs.
+    UnconfirmedRevision,
+    /// A reload that is refused is applied all the same.
+    RefusalApplies,
+    /// A rollback restores all settings.
+    SettingsTakenBack,
+    /// Each reload acts as with `-force`.
+    AlwaysForced,
+    /// An agent stores a secret without encrypting it.
+    PlainSecrets,
+    /// An agent imports a value that it cannot decrypt.
+    ForcedImport,
+    /// A drain goes to another twin than the one that it names.
+    WrongTwin,
+    /// An agent ignores the commands that only read.
+    LostRequests,
+    /// A listener keeps a certificate that is about to expire.
+    StuckCertificate,
 }
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 36] = [
+    pub(super) const ALL: [(Fault, Rule); 48] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -127,10 +148,50 @@ impl Fault {
         (Fault::LostWrites, Rule::KeysAreKept),
         (Fault::LostRenewals, Rule::SessionsLast),
         (Fault::UnwatchedKey, Rule::FilesFollowKeys),
+        (Fault::StickyAddress, Rule::NoAddressTwice),
+        (Fault::UnconfirmedRevision, Rule::DrainIsLoaded),
+        (Fault::RefusalApplies, Rule::RefusedIsUnapplied),
+        (Fault::SettingsTakenBack, Rule::RollbackIsPartial),
+        (Fault::AlwaysForced, Rule::ReloadIsTrue),
+        (Fault::AlwaysForced, Rule::SecretsStayReadable),
+        (Fault::ForcedImport, Rule::SecretsStayReadable),
+        (Fault::PlainSecrets, Rule::SecretsStaySecret),
+        (Fault::WrongTwin, Rule::NamedInstanceIsMeant),
+        (Fault::LostRequests, Rule::CommandsAnswer),
+        (Fault::SilentStatus, Rule::StatusNamesSteps),
+        (Fault::StuckCertificate, Rule::RemediesWork),
     ];
 
+    /// A world in which the fault may break this rule.
+    pub(super) fn draw(self, seed: Seed, rule: Rule) -> Plan {
+        let plan = match rule {
+            Rule::SecretsStaySecret | Rule::SecretsStayReadable => {
+                Plan::draw_aimed(seed, Some(Rule::SecretsStayReadable))
+            }
+            Rule::RollbackIsPartial | Rule::ReloadIsTrue | Rule::NamedInstanceIsMeant => {
+                Plan::draw_aimed(seed, Some(rule))
+            }
+            Rule::CommandsAnswer => Plan::draw_random(seed),
+            Rule::NoAddressTwice
+            | Rule::DrainIsLoaded
+            | Rule::RefusedIsUnapplied
+            | Rule::StatusNamesSteps
+            | Rule::RemediesWork => {
+                let mut plan = Plan::draw_from(seed, &[Kind::Drain, Kind::Undrain, Kind::Tag]);
+                plan.add_site();
+                plan
+            }
+            _ if Rule::OF_STORE.contains(&rule) => {
+                Plan::draw_from(seed, self.operations()).with_store(Store::Managed)
+            }
+            _ => Plan::draw_from(seed, self.operations()),
+        };
+        let ending = if rule.needs_full_ending() { Ending::Full } else { Ending::Brief };
+        Plan { planted: Some(self), only_rule: Some(rule), ending, ..self.adapt(plan) }
+    }
+
     /// The kinds of operations to which the search for this fault is limited, to keep it short; empty for all.
-    pub(super) fn operations(self) -> &'static [Kind] {
+    fn operations(self) -> &'static [Kind] {
         match self {
             Fault::OnlyEventClock => &[Kind::Event, Kind::Event, Kind::Isolate, Kind::Restart],
             Fault::ForgottenContainers => &[Kind::Kill],
@@ -152,7 +213,7 @@ impl Fault {
     }
 
     /// Makes a random plan fit to show the fault.
-    pub(super) fn adapt(self, mut plan: Plan) -> Plan {
+    fn adapt(self, mut plan: Plan) -> Plan {
         for step in &mut plan.steps {
             // Most isolations end before their host has entered an alert.
             if let (Fault::UnreviewedAlerts, Operation::Isolate(time)) = (self, &mut step.operation) {

@@ -1,15 +1,19 @@
 //! The trial of one world: its operations, the recovery from them, and a last drain that must succeed.
 
-use super::plan::{Ending, FIRST_STEP, Operation, Plan, Scope, Step, Store};
-use super::rules::{Oracle, Rule, Violation, keys, readers, rest, status, suppression};
-use super::site::SiteWorld;
-use super::site::clients::DRAIN_TIMEOUT;
-use super::site::clients::suggested_source;
+use super::plan::{Ending, FIRST_STEP, Operation, Plan, Scope, Step, Store, Template, VOTERS};
+use super::planted::Fault;
+use super::rules::{Oracle, Rule, Violation, keys, readers, remedies, rest, status, suppression};
+use super::site::clients::{DRAIN_TIMEOUT, decode, suggested_source};
+use super::site::{SiteHost, SiteWorld};
 use super::truth::State;
+use super::usage::Usage;
 use crate::network::HostId;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use villein_agent::limits::STATUS_PAUSE;
 use villein_core::time::Duration;
+use villein_rpc::internal::AnyRequest;
+use villein_rpc::internal::problems::Status;
+use villein_rpc::request::StatusOf;
 use villein_sorted::internal::SortedMap;
 
 /// Time between two checks of the rules.
@@ -30,6 +34,9 @@ const DELIVERY: Duration = Duration::from_secs(90);
 /// Time for a new store, or a recovered one, to grant leases.
 const VOTER_CHANGE: Duration = Duration::from_secs(20);
 
+/// Longest time for which `villein reload` waits.
+const RELOAD: Duration = Duration::from_mins(7);
+
 /// Time between the restarts of two agents.
 const RESTART: Duration = Duration::from_secs(4);
 
@@ -43,6 +50,8 @@ pub struct Outcome {
     pub violation: Option<Violation>,
     pub coverage: Coverage,
     pub inputs: u64,
+    #[cfg_attr(not(test), expect(dead_code, reason = "only a test asks for it"))]
+    pub(super) usage: Option<Usage>,
 }
 
 pub fn run(plan: &Plan, is_traced: bool) -> Outcome {
@@ -56,7 +65,12 @@ pub fn run(plan: &Plan, is_traced: bool) -> Outcome {
     for rule in oracle.applied {
         world.count(rule.counter());
     }
-    Outcome { violation: result.err(), coverage: world.env.coverage, inputs: world.inputs }
+    Outcome {
+        violation: result.err(),
+        coverage: world.env.coverage,
+        inputs: world.inputs,
+        usage: world.env.usage,
+    }
 }
 
 struct Run<'a> {
@@ -90,6 +104,10 @@ impl Run<'_> {
     /// Each consumer must come to agree with the truth.
     fn check_recovery(&mut self) -> Result<(), Violation> {
         self.require(Rule::Converges, RECOVERY, rest::disagreement)?;
+        if self.world.env.plan.is_edited(HostId(0)) {
+            self.check_remedies()?;
+            self.require(Rule::Converges, RECOVERY, rest::disagreement)?;
+        }
         self.require(Rule::ConsumersAgree, DELIVERY, rest::refusal)?;
         self.require(Rule::StreamsAddUp, DELIVERY, rest::streams)?;
         if self.world.hosts.iter().any(|host| !host.readers.is_empty()) {
@@ -108,6 +126,52 @@ impl Run<'_> {
         let found = rest::consumers(&mut self.world);
         self.conclude(Rule::ConsumersAgree, found)?;
         self.check_status()
+    }
+
+    /// `status` must name what has not healed. The operator then does what the manual says, which must repair it.
+    fn check_remedies(&mut self) -> Result<(), Violation> {
+        let is_idle = |world: &SiteWorld<'_>| world.hosts.iter().all(|host| host.editions.command.is_none());
+        self.wait(RELOAD, is_idle)?;
+        if !remedies::defects(&self.world).is_empty() {
+            self.require_of_status(Rule::StatusNamesSteps, remedies::unnamed)?;
+        }
+
+        let needs_operator = |host: &&SiteHost| remedies::needs_operator(&self.world, host);
+        let hosts: Vec<HostId> = self.world.hosts.iter().filter(needs_operator).map(|host| host.id).collect();
+        for id in hosts {
+            self.world.hosts[id.index()].certificate.renew();
+            let keys = remedies::all_keys(&self.world, &self.world.hosts[id.index()]);
+            self.world.edit(id, Template::Sound, keys, false);
+        }
+        self.wait(RELOAD, is_idle)?;
+        self.require_of_status(Rule::RemediesWork, remedies::unrepaired)
+    }
+
+    /// Gives a rule about `status` the time of a recovery to come true.
+    fn require_of_status(
+        &mut self,
+        rule: Rule,
+        differs: fn(&SiteWorld<'_>, &Status) -> Option<String>,
+    ) -> Result<(), Violation> {
+        let end = self.world.now + RECOVERY;
+        // Few hosts have problems of their own, so this one must mostly have heard of them.
+        let observer = HostId(VOTERS - 1);
+        loop {
+            let conn = self
+                .world
+                .send_plain(observer, &AnyRequest::Status(StatusOf::default()))
+                .expect("its agent runs");
+            self.wait(DELIVERY, |world| !world.is_waiting(conn))?;
+            let reply = self.world.env.replies.remove(&conn).expect("status answers in time");
+            let mut status: Status = decode(&reply.expect("status does not fail"));
+            status.faults.retain(|_| self.world.env.plan.planted != Some(Fault::SilentStatus));
+
+            let difference = differs(&self.world, &status);
+            if difference.is_none() || self.world.now >= end {
+                return self.conclude(rule, difference);
+            }
+            self.wait(STATUS_PAUSE, |_| false)?;
+        }
     }
 
     /// The checks that take minutes of simulated time.
@@ -179,6 +243,7 @@ impl Run<'_> {
     }
 
     fn check_status(&mut self) -> Result<(), Violation> {
+        self.wait(RECOVERY, |world| !status::awaits_removal(world))?;
         self.ask_status()?;
         self.conclude(Rule::OutagesAreCritical, status::outages(&self.world))
     }
@@ -213,8 +278,7 @@ impl Run<'_> {
             self.world.ask_agents(false);
             self.world.use_keys();
             self.oracle.check(&self.world)?;
-            self.oracle.notifications(&mut self.world).map_err(|(rule, what)| self.violation(rule, what))?;
-            self.oracle.diagnosis(&mut self.world).map_err(|(rule, what)| self.violation(rule, what))?;
+            self.oracle.check_commands(&mut self.world).map_err(|(rule, what)| self.violation(rule, what))?;
         }
         Ok(())
     }

@@ -9,11 +9,12 @@ mod serving;
 
 use self::episodes::Episode;
 use self::serving::Obligations;
+use super::FULL_CAMPAIGN;
+use super::episodes::{Outcome, Selection};
 use super::plan::{Plan, Role, Service, name};
 use super::site::clients::decode;
 use super::site::machine::DUTY;
 use super::site::{Event, SiteHost, SiteWorld};
-use super::{FULL_CAMPAIGN, run_worlds};
 use crate::host::addr;
 use crate::leases::kernel::{ADDRESSES, ROUTE};
 use crate::network::{Chance, Change, HostId, Weather};
@@ -71,22 +72,8 @@ struct Trial<'a> {
 }
 
 /// Runs so many worlds, and returns whether every rule held in each.
-pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
-    let tally = run_worlds(seed, worlds, |seed, tally| {
-        let plan = plan(&seed);
-        let mut trial = Trial::new(&plan, is_traced);
-        let verdict = trial.run();
-        tally.lock().expect("no worker panics").add(
-            plan.roles.len(),
-            verdict.is_err(),
-            &trial.world.env.coverage,
-            trial.world.inputs,
-        );
-        let (rule, what) = verdict.err()?;
-        Some(format!(
-            "{rule:?}: {what}\n    cargo xtask sim agents --elections --seeds 1 --seed '{seed}' --trace"
-        ))
-    });
+pub(super) fn campaign(seed: &Seed, worlds: u64, selection: &Selection) -> bool {
+    let tally = super::episodes::campaign(seed, worlds, ("--elections", EPISODES), selection, &run);
 
     let episodes = Episode::ALL.into_iter().map(Episode::counter);
     let situations = serving::COUNTERS.into_iter().chain(last_host::COUNTERS).map(str::to_owned);
@@ -95,7 +82,14 @@ pub(super) fn campaign(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
     )
 }
 
-pub(super) fn plan(seed: &Seed) -> Plan {
+pub(super) fn run(seed: &Seed, selection: &Selection) -> Outcome {
+    let plan = Plan { records_usage: selection.records_usage, ..plan(seed) };
+    let mut trial = Trial::new(&plan, selection.is_traced);
+    let violation = trial.run(selection).err().map(|(rule, what)| (format!("{rule:?}"), what));
+    Outcome::of(trial.world, plan.roles.len(), violation)
+}
+
+fn plan(seed: &Seed) -> Plan {
     let hosts = [2, 2, 2, 3, 4, 5][seed.rng("size").below(6)];
     Plan::new(seed.clone(), vec![Role::default(); hosts])
 }
@@ -175,9 +169,11 @@ impl<'a> Trial<'a> {
         duty
     }
 
-    fn run(&mut self) -> Verdict {
+    fn run(&mut self, selection: &Selection) -> Verdict {
         self.pass(self.lease_time * 2)?;
-        for _ in 0..EPISODES {
+        for number in 1..=EPISODES {
+            let Some(rng) = selection.episode(&self.world.env.plan.seed, number) else { continue };
+            self.rng = rng;
             let leader = self.settle()?;
             let episode = match self.pick(Episode::ALL) {
                 Episode::SwitchQuorum if !self.has_voters => Episode::Withdrawal,

@@ -9,11 +9,11 @@ mod expulsion;
 mod procedures;
 
 pub(super) use self::procedures::Procedure;
+use super::FULL_CAMPAIGN;
+use super::episodes::{self, Outcome, Selection};
 use super::plan::{Operation, Plan, Role, Step, Store, time};
-use super::run::Coverage;
 use super::site::SiteWorld;
 use super::site::machine::{Provision, SNAPSHOT};
-use super::{FULL_CAMPAIGN, run_worlds};
 use crate::host::addr;
 use crate::network::HostId;
 use crate::seed::Seed;
@@ -57,7 +57,7 @@ type Verdict<T = ()> = Result<T, (Rule, String)>;
 
 /// A mistake in the commands, which shows that the rules find its like in the product.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Planted {
+pub(super) enum Planted {
     SilentDrain,
     DrainAlwaysWarns,
     PartialImport,
@@ -87,17 +87,12 @@ struct Operator<'a> {
 }
 
 /// Runs so many worlds, and returns whether every rule held in each. The second procedure of each is `focus`, if that is set.
-pub(super) fn campaign(seed: &Seed, worlds: u64, focus: Option<Procedure>, is_traced: bool) -> bool {
+pub(super) fn campaign(seed: &Seed, worlds: u64, focus: Option<Procedure>, selection: &Selection) -> bool {
     let value = focus.and_then(|procedure| procedure.to_possible_value());
     let flag = value.map(|value| format!(" --procedure={}", value.get_name())).unwrap_or_default();
-    let tally = run_worlds(seed, worlds, |seed, tally| {
-        let (verdict, coverage, inputs, hosts) = run(&seed, focus, None, is_traced);
-        tally.lock().expect("no worker panics").add(hosts, verdict.is_err(), &coverage, inputs);
-        let (rule, what) = verdict.err()?;
-        Some(format!(
-            "{rule:?}: {what}\n    cargo xtask sim agents --operator{flag} --seeds 1 --seed '{seed}' --trace"
-        ))
-    });
+    let flags = format!("--operator{flag}");
+    let trial = |seed: &Seed, selection: &Selection| run(seed, focus, None, selection);
+    let tally = episodes::campaign(seed, worlds, (&flags, PROCEDURES), selection, &trial);
     let procedures = Procedure::value_variants().iter().map(|procedure| procedure.counter());
     tally.print(
         procedures
@@ -106,17 +101,19 @@ pub(super) fn campaign(seed: &Seed, worlds: u64, focus: Option<Procedure>, is_tr
     )
 }
 
-/// Also returns the number of inputs that the agents got, and of the machines that were used.
-fn run(
+pub(super) fn run(
     seed: &Seed,
     focus: Option<Procedure>,
     planted: Option<Planted>,
-    is_traced: bool,
-) -> (Verdict, Coverage, u64, usize) {
-    let plan =
-        Plan { store: Some(Store::Managed), ..Plan::new(seed.clone(), vec![Role::default(); MACHINES]) };
+    selection: &Selection,
+) -> Outcome {
+    let plan = Plan {
+        store: Some(Store::Managed),
+        records_usage: selection.records_usage,
+        ..Plan::new(seed.clone(), vec![Role::default(); MACHINES])
+    };
     let mut operator = Operator {
-        world: SiteWorld::of(&plan, is_traced),
+        world: SiteWorld::of(&plan, selection.is_traced),
         rng: seed.rng("operator"),
         planted,
         hosts: Vec::new(),
@@ -130,19 +127,21 @@ fn run(
         key: None,
     };
     operator.world.hosts.iter_mut().for_each(|host| host.is_retired = true);
-    let verdict = operator
-        .work(focus)
-        .map_err(|(rule, what)| (rule, format!("at {}: {what}", time(operator.world.now))));
-    (verdict, operator.world.env.coverage, operator.world.inputs, operator.next_machine as usize)
+    let violation = operator.work(focus, selection).err();
+    let violation = violation
+        .map(|(rule, what)| (format!("{rule:?}"), format!("at {}: {what}", time(operator.world.now))));
+    Outcome::of(operator.world, operator.next_machine as usize, violation)
 }
 
 impl Operator<'_> {
-    fn work(&mut self, focus: Option<Procedure>) -> Verdict {
+    fn work(&mut self, focus: Option<Procedure>, selection: &Selection) -> Verdict {
         let count = 1 + self.rng.below(HOSTS);
         self.found_cluster(count)?;
-        for number in 0..PROCEDURES {
+        for number in 1..=PROCEDURES {
+            let Some(rng) = selection.episode(&self.world.env.plan.seed, number) else { continue };
+            self.rng = rng;
             let drawn = Procedure::value_variants()[self.rng.below(Procedure::value_variants().len())];
-            let procedure = focus.filter(|_| number == 1).unwrap_or(drawn);
+            let procedure = focus.filter(|_| number == 2).unwrap_or(drawn);
             self.world
                 .trace(self.hosts[0], format_args!("PROCEDURE {procedure:?} on {} hosts", self.hosts.len()));
             self.world.count(procedure.counter());
@@ -283,8 +282,9 @@ mod tests {
             (Planted::NewKeyByRotation, Rule::ThiefIsExpelled),
         ] {
             let breaks = |number| {
-                let (verdict, ..) = run(&Seed::new(format!("planted/{number}")), None, Some(planted), false);
-                verdict.is_err_and(|(broken, _)| broken == rule)
+                let outcome =
+                    run(&Seed::new(format!("planted/{number}")), None, Some(planted), &Selection::default());
+                outcome.violation.is_some_and(|(broken, _)| broken == format!("{rule:?}"))
             };
             assert!((0..100).any(breaks), "{planted:?} is not found");
         }

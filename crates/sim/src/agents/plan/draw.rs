@@ -11,12 +11,17 @@ use villein_core::rng::Rng;
 use villein_core::time::Duration;
 use villein_sorted::internal::StableSort;
 
-/// One world in so many has the full ending.
-const FULL_ENDINGS: usize = 10;
+/// One random world in so many has the full ending. With the aimed ones, that makes a tenth.
+const FULL_ENDINGS: usize = 20;
 
 impl Plan {
-    /// A fifth of the worlds has a store.
+    /// A fifth of the worlds aims at a rule that seldom applies.
     pub fn draw(seed: Seed) -> Plan {
+        if seed.rng("aim").below(5) == 0 { Plan::draw_aimed(seed, None) } else { Plan::draw_random(seed) }
+    }
+
+    /// A fifth of these worlds has a store.
+    pub(in crate::agents) fn draw_random(seed: Seed) -> Plan {
         let has_store = seed.rng("store").below(5) == 0;
         let mut plan = Plan::draw_from(seed, &[]);
         plan.draw_damage();
@@ -24,6 +29,8 @@ impl Plan {
         if plan.seed.rng("ending").below(FULL_ENDINGS) > 0 {
             plan.ending = Ending::Brief;
         }
+        plan.has_duty |= has_store;
+        plan.draw_features();
         if has_store { plan.with_store(Store::Managed) } else { plan }
     }
 
@@ -42,6 +49,7 @@ impl Plan {
                 !kind.needs_instances()
                     && !Kind::OF_ENVIRONMENT.contains(kind)
                     && !Kind::OF_DAMAGE.contains(kind)
+                    && !kind.is_of_feature()
                     && *kind != Kind::Partial
                     && rng.below(2) == 0
             })

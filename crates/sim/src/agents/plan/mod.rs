@@ -1,9 +1,13 @@
 //! What a seed decides before a world runs: its hosts, and the operations on them.
 
+mod aims;
 mod draw;
+mod features;
 mod operation;
 mod saved;
 
+pub use self::features::{Features, KeyChange, Template};
+pub(super) use self::features::{KEY_HOLDERS, SECRETS, TWIN_PORTS, TWINS};
 pub(super) use self::operation::Kind;
 pub use self::operation::Operation;
 
@@ -55,6 +59,8 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<Incident>,
     #[serde(default)]
+    pub features: Features,
+    #[serde(default)]
     pub ending: Ending,
     #[serde(skip)]
     pub steps: Vec<Step>,
@@ -63,6 +69,9 @@ pub struct Plan {
     /// The only rule that is checked, so that no other one can hide it; `None` for all.
     #[serde(skip)]
     pub only_rule: Option<Rule>,
+    /// Whether the world records the settings and commands that it uses.
+    #[serde(skip)]
+    pub records_usage: bool,
 }
 
 /// How long a world goes on after its last operation. Quiet time costs as much to simulate as any other.
@@ -148,10 +157,12 @@ impl Plan {
             has_instances: false,
             deploy_drains: false,
             incident: None,
+            features: Features::default(),
             ending: Ending::Full,
             steps: Vec::new(),
             planted: None,
             only_rule: None,
+            records_usage: false,
         }
     }
 

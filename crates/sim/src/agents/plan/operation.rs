@@ -1,6 +1,6 @@
 //! The operations of a plan, and their kinds.
 
-use super::{RENEWING, REPORTING, SLOTS, Scope, Service};
+use super::{KeyChange, RENEWING, REPORTING, SECRETS, SLOTS, Scope, Service, TWIN_PORTS, TWINS, Template};
 use crate::agents::partial::{Partial, Victim};
 use crate::agents::site::damage::FORCE_LEAVE_ISOLATION;
 use crate::network::HostId;
@@ -132,6 +132,38 @@ operations! {
     ForceLeave,
     /// A partial failure, in a world with a store
     Partial(Partial, Victim, Duration),
+    /// A command that only reads, by its position among those
+    Inspect(u8),
+    /// An edit of the frontend's template, and `villein reload`, with `-force` or without
+    EditTemplate(Template, bool),
+    /// The frontend ignores the signal to reload
+    DeafFrontend(Duration),
+    /// The frontend crashes, and is started again
+    CrashFrontend(Duration),
+    /// SIGHUP, with a certificate that expires after this time
+    ShortCertificate(Duration),
+    /// SIGHUP, with a certificate that lasts
+    RenewCertificate,
+    /// A link that has a floating address loses its carrier
+    Unplug(Duration),
+    /// `villein duties -move`
+    MoveDuty,
+    /// An edit of `kv_keys`, and `villein reload`, with `-force` or without
+    ChangeKeys(KeyChange, bool),
+    /// `villein kv put` below the encrypted prefix
+    PutSecret(u8),
+    /// `villein kv get` there
+    GetSecret(u8),
+    /// `villein kv export` of that value
+    ExportSecret(u8),
+    /// `villein kv import` of its last export
+    ImportSecret(u8),
+    /// A client of the Consul API registers this ID at the port with this index
+    RegisterTwin(u8, u8),
+    /// That ID is removed, by `villein deregister` or else through the Consul API
+    DeregisterTwin(u8, bool),
+    /// `villein drain -instance` for that ID, or the end of that
+    DrainTwin(u8, bool),
 }
 
 impl Kind {
@@ -162,6 +194,26 @@ impl Kind {
 
     /// The kinds of `Plan::draw_damage`.
     pub(super) const OF_DAMAGE: [Kind; 3] = [Kind::HungSyncs, Kind::LoseCatalog, Kind::ForceLeave];
+
+    /// The kinds that need a [feature](super::Features).
+    pub(super) const OF_SITE: [Kind; 7] = [
+        Kind::EditTemplate,
+        Kind::DeafFrontend,
+        Kind::CrashFrontend,
+        Kind::ShortCertificate,
+        Kind::RenewCertificate,
+        Kind::Unplug,
+        Kind::MoveDuty,
+    ];
+    pub(super) const OF_SECRETS: [Kind; 5] =
+        [Kind::ChangeKeys, Kind::PutSecret, Kind::GetSecret, Kind::ExportSecret, Kind::ImportSecret];
+    pub(super) const OF_TWINS: [Kind; 3] = [Kind::RegisterTwin, Kind::DeregisterTwin, Kind::DrainTwin];
+
+    /// Whether `Plan::draw_features` adds it, or the like for a store.
+    pub(in crate::agents) fn is_of_feature(self) -> bool {
+        let groups = [&Kind::OF_SITE[..], &Kind::OF_SECRETS, &Kind::OF_TWINS, &[Kind::Inspect]];
+        groups.iter().any(|kinds| kinds.contains(&self))
+    }
 
     pub(in crate::agents) fn needs_instances(self) -> bool {
         Kind::OF_INSTANCES.contains(&self) || Kind::OF_APPLICATIONS.contains(&self)
@@ -199,6 +251,10 @@ impl Operation {
             | Operation::Unwritable(time)
             | Operation::Rollback(time)
             | Operation::HungSyncs(time)
+            | Operation::DeafFrontend(time)
+            | Operation::CrashFrontend(time)
+            | Operation::ShortCertificate(time)
+            | Operation::Unplug(time)
             | Operation::Partial(_, _, time) => time,
             Operation::SlowBoot(pause, time) | Operation::LoseCatalog(pause, time) => pause + time,
             Operation::Drain(_, seconds) | Operation::Register(_, seconds) => Duration::from_secs(seconds),
@@ -265,6 +321,37 @@ impl Operation {
             Kind::LoseCatalog => Operation::LoseCatalog(time / 4, time),
             Kind::ForceLeave => Operation::ForceLeave,
             Kind::Partial => Partial::draw(time, rng),
+            _ => Operation::draw_of_feature(kind, time, rng),
+        }
+    }
+
+    fn draw_of_feature(kind: Kind, time: Duration, rng: &mut Rng) -> Operation {
+        let is_forced = rng.below(6) == 0;
+        let [secret, twin] = [SECRETS, TWINS].map(|count| rng.below(count.into()) as u8);
+        match kind {
+            Kind::Inspect => Operation::Inspect(rng.below(256) as u8),
+            Kind::EditTemplate => {
+                let template = Template::ALL.get(rng.below(Template::ALL.len() + 3));
+                Operation::EditTemplate(template.copied().unwrap_or_default(), is_forced)
+            }
+            Kind::DeafFrontend => Operation::DeafFrontend(time),
+            Kind::CrashFrontend => Operation::CrashFrontend(time),
+            Kind::ShortCertificate => Operation::ShortCertificate(time),
+            Kind::RenewCertificate => Operation::RenewCertificate,
+            Kind::Unplug => Operation::Unplug(time),
+            Kind::MoveDuty => Operation::MoveDuty,
+            Kind::ChangeKeys => {
+                let changes = [KeyChange::Add, KeyChange::Use, KeyChange::Drop, KeyChange::Replace];
+                Operation::ChangeKeys(changes[rng.below(7) / 2], is_forced)
+            }
+            Kind::PutSecret => Operation::PutSecret(secret),
+            Kind::GetSecret => Operation::GetSecret(secret),
+            Kind::ExportSecret => Operation::ExportSecret(secret),
+            Kind::ImportSecret => Operation::ImportSecret(secret),
+            Kind::RegisterTwin => Operation::RegisterTwin(twin, rng.below(TWIN_PORTS.len()) as u8),
+            Kind::DeregisterTwin => Operation::DeregisterTwin(twin, rng.below(2) == 0),
+            Kind::DrainTwin => Operation::DrainTwin(twin, rng.below(3) > 0),
+            _ => unreachable!("{kind:?} needs no feature"),
         }
     }
 }

@@ -6,6 +6,7 @@ use super::{Oracle, Rule, Verdict, serves};
 use crate::agents::plan::{name, time};
 use crate::agents::planted::Fault;
 use crate::agents::site::clients::decode;
+use crate::agents::site::frontend::Answer;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::{HostId, Transport};
 use villein_core::time::{Duration, Instant};
@@ -26,6 +27,8 @@ enum Problem {
     Outdated(HostId),
     /// This host reaches none of the others, although several run.
     Isolated(HostId),
+    /// This host checks the site, which does not serve it.
+    SiteDown(HostId),
 }
 
 impl Problem {
@@ -34,14 +37,14 @@ impl Problem {
         Duration::from_secs(match self {
             Problem::Unserved(_) => 25,
             Problem::Isolated(_) => 30,
-            Problem::NoLeader | Problem::Outdated(_) => 45,
+            Problem::NoLeader | Problem::Outdated(_) | Problem::SiteDown(_) => 45,
         })
     }
 
     /// An agent in Serf's dialect can neither ask others nor be asked.
     fn is_known_to(self, host: &SiteHost, world: &SiteWorld<'_>) -> bool {
         match self {
-            Problem::Isolated(id) => host.id == id,
+            Problem::Isolated(id) | Problem::SiteDown(id) => host.id == id,
             Problem::Unserved(id) | Problem::Outdated(id) => {
                 let is_asked = !host.role.speaks_serf && !world.hosts[id.index()].role.speaks_serf;
                 host.id == id || is_asked && !world.env.truth.has_removed(host.id, id, world.now)
@@ -62,7 +65,7 @@ pub(super) struct Diagnosis {
 
 impl Oracle {
     /// Asks the questions that are due, and checks the answers that have come.
-    pub(in crate::agents) fn diagnosis(&mut self, world: &mut SiteWorld<'_>) -> Verdict {
+    pub(super) fn diagnosis(&mut self, world: &mut SiteWorld<'_>) -> Verdict {
         let (now, before) = (world.now, std::mem::take(&mut self.diagnosis.problems));
         for problem in problems(world) {
             let (since, mut ask_at) = before.get(&problem).copied().unwrap_or((now, now + problem.bound()));
@@ -98,22 +101,20 @@ impl Oracle {
         self.require(Rule::BrokenIsNotGreen, status.verdict != verdict::WELL, || {
             format!("{}: {} {:?}", context(), status.headline, status.lists)
         })?;
-        if problem == Problem::Isolated(host) {
-            let is_working = |other: &SiteHost| {
-                other.id != host
-                    && world.working(other.id).is_some()
-                    && !world.env.truth.has_removed(host, other.id, world.now)
-            };
-            let blames = |fault: &&StatusFault| {
-                world
-                    .hosts
-                    .iter()
-                    .any(|other| is_working(other) && fault.hosts.contains(&name(other.id).into()))
-            };
-            let blamed = status.faults.iter().find(blames);
-            self.require(Rule::IsolatedBlamesNobody, blamed.is_none(), || {
-                format!("{} {blamed:?}", context())
-            })?;
+        if problem != Problem::Isolated(host) {
+            return Ok(());
+        }
+
+        // What has become of a host since then makes no difference, because this one cannot know it.
+        let history = &world.hosts[host.index()].history;
+        let is_blameless = |other: &&SiteHost| {
+            other.id != host
+                && !history.may_have_bad_news(other.id)
+                && !world.env.truth.has_removed(host, other.id, world.now)
+        };
+        for other in world.hosts.iter().filter(is_blameless) {
+            let blame = status.faults.iter().find(|fault| fault.hosts.contains(&name(other.id).into()));
+            self.require(Rule::IsolatedBlamesNobody, blame.is_none(), || format!("{} {blame:?}", context()))?;
         }
         Ok(())
     }
@@ -162,6 +163,11 @@ fn problems(world: &SiteWorld<'_>) -> Vec<Problem> {
                 .any(|(service, servers)| servers.iter().any(|server| is_out(server, *service)))
         {
             all.push(Problem::Outdated(host.id));
+        }
+        if world.env.plan.has_frontend(host.id)
+            && world.request_site(host.id, world.address_holder()) != Answer::Served
+        {
+            all.push(Problem::SiteDown(host.id));
         }
         // An operator who removes all members of a host makes it the last one, even if it has never met some others.
         let is_removed = |other: &SiteHost| world.env.truth.has_removed(host.id, other.id, world.now);

@@ -2,7 +2,7 @@
 
 use super::rest::expected;
 use super::{Oracle, Rule, Verdict};
-use crate::agents::plan::{APP, BATCH_SLOT, Scope, Service, name};
+use crate::agents::plan::{APP, BATCH_SLOT, Scope, Service, TWIN_PORTS, name};
 use crate::agents::site::docker::State as Run;
 use crate::agents::site::machine::SNAPSHOT;
 use crate::agents::site::{SiteHost, SiteWorld};
@@ -18,8 +18,14 @@ use villein_sorted::internal::{SortedMap, SortedSet};
 /// The containers that an agent has announced and stored, by host and port.
 pub(super) type Announced = SortedSet<(HostId, u16)>;
 
-/// The states of a host's instances by their ports, as an agent has them.
+/// The states of a host's instances by their ports, as an agent has them. Twins have a rule of their own.
 pub(super) fn seen_by(agent: &SiteHost, owner: HostId) -> SortedMap<u16, State> {
+    let mut all = all_seen_by(agent, owner);
+    all.retain(|port, _| !TWIN_PORTS.contains(port));
+    all
+}
+
+pub(super) fn all_seen_by(agent: &SiteHost, owner: HostId) -> SortedMap<u16, State> {
     let list = lists(&agent.agent).get(name(owner).as_bytes());
     let endpoints = list.iter().flat_map(|list| list.instances()).filter_map(Endpoint::read);
     endpoints.map(|one| (one.service.port, one.service.state)).collect()
@@ -48,7 +54,7 @@ impl Oracle {
     }
 
     fn drained_instances(&mut self, world: &SiteWorld<'_>, host: &SiteHost) -> Verdict {
-        for (port, proxy) in drains(world, host) {
+        for (port, proxy) in drains(world, host).filter(|(_, id)| world.hosts[id.index()].role.is_proxy) {
             let loaded = &world.hosts[proxy.index()].loaded_instances;
             let has_it =
                 loaded.iter().any(|one| one.0 == name(host.id) && port.is_none_or(|port| port == one.1));

@@ -7,15 +7,21 @@ pub(super) mod instances;
 pub(super) mod keys;
 mod notifications;
 pub(super) mod readers;
+mod reloads;
+pub(super) mod remedies;
 pub(super) mod rest;
+mod secrets;
 pub(super) mod status;
 pub(super) mod suppression;
+mod twins;
 
 use super::plan::{Scope, Service, name, time};
 use super::site::children::Job;
 use super::site::damage::REMOVAL_GOSSIP;
+use super::site::inspections::Inspection;
 use super::site::machine::{CHECK_EVERY, CHECK_FAILURES, CHECK_TIMEOUTS};
 use super::site::{SiteHost, SiteWorld};
+use super::truth::Removal;
 use crate::network::HostId;
 use std::fmt;
 use villein_agent::internal::model::out_of_service::{self, OutOfService};
@@ -23,13 +29,16 @@ use villein_agent::internal::model::service::{self, State};
 use villein_agent::limits::CHECK_AWAITED;
 use villein_core::member::{Status, Tags};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Time for an agent to learn a result, and for the rules to look.
 const SLACK: Duration = Duration::from_secs(1);
 
 /// Time in which a load balancer drops a service that its host announces as out. Files wait up to 10 s for changes to settle.
 const FOLLOW: Duration = Duration::from_secs(16);
+
+/// Time in which an agent answers a command that only reads, even if it asks hosts that do not answer.
+const ANSWER: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 #[value(rename_all = "verbatim")]
@@ -57,9 +66,9 @@ pub enum Rule {
     DrainNamesUnasked,
     /// `status` names a state file that cannot be written.
     WriteFailuresShow,
-    /// While a client of keys is not served, the duty has no leader or a load balancer is outdated, `status` is not green.
+    /// While a client of keys is not served, the duty has no leader, a load balancer is outdated or the site is down, `status` is not green.
     BrokenIsNotGreen,
-    /// A host that reaches no other one blames none of them.
+    /// A host that reaches no other one blames none of whose trouble it cannot have heard.
     IsolatedBlamesNobody,
     /// Each notification is true of what its sender can observe when it is sent, and a partitioned sender says so.
     MessagesAreTrue,
@@ -73,6 +82,24 @@ pub enum Rule {
     KeepHolds,
     /// The duty never runs on two hosts.
     NoDutyTwice,
+    /// No floating address is on two hosts.
+    NoAddressTwice,
+    /// A confirmed drain is in what each confirming frontend runs.
+    DrainIsLoaded,
+    /// A reload that is refused applies nothing.
+    RefusedIsUnapplied,
+    /// One that is taken back restores the generated file, and no other setting.
+    RollbackIsPartial,
+    /// One that succeeds is in effect, and without `-force` has not broken the site.
+    ReloadIsTrue,
+    /// No value that was written encrypted is readable on a host that never had its key.
+    SecretsStaySecret,
+    /// A host with its key reads it. No reload without `-force`, and no import on a host with keys, changes that.
+    SecretsStayReadable,
+    /// A command that names an instance acts on that instance, and on no other.
+    NamedInstanceIsMeant,
+    /// A command that only reads gets its answer within a bound.
+    CommandsAnswer,
     /// No event runs twice on a host, or after a refusal, or on a host that is newer than the event.
     NoEventTwice,
     /// While a majority of the voters is healthy and connected, a client that reaches one of them is served within a bound.
@@ -109,47 +136,19 @@ pub enum Rule {
     FailuresAreNotified,
     /// At the end, each problem that lasts reaches them, unless something that it depends on is in maintenance or was sent.
     ProblemsAreNotified,
+    /// What does not heal within a bound is named by `status`.
+    StatusNamesSteps,
+    /// The step that the manual gives for it succeeds, and ends both the defect and its problem.
+    RemediesWork,
     /// At rest, a drain and its end succeed.
     DrainSucceeds,
 }
 
 impl Rule {
     /// The rules that apply only at times, which a campaign must therefore meet.
-    pub(super) const COUNTED: [Rule; 33] = [
-        Rule::HeardStaysIn,
-        Rule::BrokenIsNotGreen,
-        Rule::IsolatedBlamesNobody,
-        Rule::FailuresAreNotified,
-        Rule::ProblemsAreNotified,
-        Rule::MessagesAreTrue,
-        Rule::OutInTime,
-        Rule::StaysOut,
-        Rule::ReadyTogether,
-        Rule::DrainNamesUnasked,
-        Rule::WriteFailuresShow,
-        Rule::ConsumersAgree,
-        Rule::DrainsReachReaders,
-        Rule::ReadersConverge,
-        Rule::InstancesStay,
-        Rule::StoppedIsOut,
-        Rule::DrainedGetsNoTraffic,
-        Rule::OutcomeIsTrue,
-        Rule::UnhealthyIsOut,
-        Rule::BalancersFollow,
-        Rule::TimeoutsHold,
-        Rule::KeepHolds,
-        Rule::NoDutyTwice,
-        Rule::NoEventTwice,
-        Rule::Converges,
-        Rule::StreamsAddUp,
-        Rule::NoEventLost,
-        Rule::DnsIsTrue,
-        Rule::LeaderIsKnown,
-        Rule::StatusIsTrue,
-        Rule::OutagesAreCritical,
-        Rule::StatusIsClean,
-        Rule::DrainSucceeds,
-    ];
+    pub(super) fn counted() -> impl Iterator<Item = Rule> {
+        <Rule as clap::ValueEnum>::value_variants().iter().copied().filter(|rule| *rule != Rule::KeepsRunning)
+    }
 
     /// Those that need a store.
     pub(super) const OF_STORE: [Rule; 4] =
@@ -191,6 +190,8 @@ pub(super) struct Oracle {
     unserved: SortedMap<HostId, Instant>,
     diagnosis: diagnosis::Diagnosis,
     samples: notifications::Samples,
+    /// The editions that have been in effect while a host had one that should not be.
+    seen_editions: SortedSet<u64>,
 }
 
 pub(super) type Verdict = Result<(), (Rule, String)>;
@@ -202,6 +203,24 @@ impl Oracle {
 
     pub(super) fn check(&mut self, world: &SiteWorld<'_>) -> Result<(), Violation> {
         self.check_all(world).map_err(|(rule, what)| Violation { rule, at: world.now, what })
+    }
+
+    /// The rules that ask the agents, or wait for commands to end.
+    pub(super) fn check_commands(&mut self, world: &mut SiteWorld<'_>) -> Verdict {
+        self.notifications(world)?;
+        self.diagnosis(world)?;
+        self.secrets(world)?;
+        self.reloads(world)?;
+        self.twins(world)?;
+
+        world.follow_inspections();
+        for Inspection { host, command, sent, .. } in &world.env.inspections {
+            let since = world.hosts[host.index()].run.frozen_until.max(*sent);
+            self.require(Rule::CommandsAnswer, world.now <= since + ANSWER, || {
+                format!("{} has not answered {command} since {}", name(*host), time(*sent))
+            })?;
+        }
+        Ok(())
     }
 
     fn check_all(&mut self, world: &SiteWorld<'_>) -> Verdict {
@@ -233,12 +252,15 @@ impl Oracle {
         self.keys(world)?;
         self.forced_leaves(world)?;
         self.reports(world)?;
+        if world.env.plan.features.has_site {
+            self.site(world)?;
+        }
         self.singletons(world)
     }
 
     fn forced_leaves(&mut self, world: &SiteWorld<'_>) -> Verdict {
         let truth = &world.env.truth;
-        for &(isolated, removed, at) in &truth.forced_leaves {
+        for &Removal { on: isolated, removed, at, .. } in &truth.forced_leaves {
             // A removal that is still gossiped when the partition ends counts as in Serf.
             let is_only_in_states =
                 truth.isolation_at(isolated, at).is_some_and(|time| time.end >= at + REMOVAL_GOSSIP);
@@ -338,7 +360,8 @@ impl Oracle {
     }
 
     fn traffic(&mut self, world: &SiteWorld<'_>, host: HostId, scope: Scope) -> Verdict {
-        for proxy in world.env.truth.bound_balancers((host, scope), world.now) {
+        let bound = world.env.truth.bound_balancers((host, scope), world.now);
+        for proxy in bound.filter(|id| world.hosts[id.index()].role.is_proxy) {
             let loaded = &world.hosts[proxy.index()].loaded;
             let has_it =
                 loaded.iter().any(|(service, hosts)| scope.covers(*service) && hosts.contains(&name(host)));

@@ -72,7 +72,7 @@ impl Samples {
 
 impl Oracle {
     /// Judges the messages that were sent since the last call.
-    pub(in crate::agents) fn notifications(&mut self, world: &mut SiteWorld<'_>) -> Verdict {
+    pub(super) fn notifications(&mut self, world: &mut SiteWorld<'_>) -> Verdict {
         self.samples.update(world);
 
         for message in std::mem::take(&mut world.env.truth.notifications) {

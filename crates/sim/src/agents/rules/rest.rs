@@ -6,6 +6,7 @@ use crate::agents::site::consumers::Consumer;
 use crate::agents::site::listeners::Folded;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::instances::{Instance, label, service_at};
+use crate::leases::kernel::ADDRESSES;
 use std::net::IpAddr;
 use villein_agent::internal::model::out_of_service;
 use villein_agent::internal::model::service::{self, State};
@@ -91,8 +92,17 @@ fn duty(world: &SiteWorld<'_>) -> Option<String> {
     let leaders = world.hosts.iter().filter(|host| host.runs_duty()).count();
     let has_quorum = world.env.plan.store != Some(crate::agents::plan::Store::Lost);
     let wanted = usize::from(world.env.plan.has_duty && has_quorum && able().next().is_some());
-    let is_wrong = leaders != wanted || able().filter(|host| host.runs_duty()).count() != wanted;
-    is_wrong.then(|| format!("the duty runs on {leaders} hosts, and {} are in service", able().count()))
+    if leaders != wanted || able().filter(|host| host.runs_duty()).count() != wanted {
+        return Some(format!("the duty runs on {leaders} hosts, and {} are in service", able().count()));
+    }
+
+    // The leader has the addresses and their route.
+    let held = |host: &SiteHost| host.work.kernel.held(world.now);
+    let due = |host: &SiteHost| {
+        if world.env.plan.features.has_site && host.runs_duty() { ADDRESSES.len() + 1 } else { 0 }
+    };
+    let host = world.hosts.iter().find(|host| held(host) != due(host))?;
+    Some(format!("{} has {} addresses and routes, expected {}", name(host.id), held(host), due(host)))
 }
 
 pub(in crate::agents) fn leaders(world: &SiteWorld<'_>) -> Option<String> {

@@ -6,26 +6,31 @@ use super::rest::{expected, present, tags_of};
 use crate::agents::plan::{BATCH, REPORTING, Scope, name};
 use crate::agents::site::docker::State as Run;
 use crate::agents::site::keys::stored;
+use crate::agents::site::twins::POOL;
 use crate::agents::site::{SiteHost, SiteWorld};
+use crate::agents::truth::Removal;
 use crate::agents::truth::history::End;
 use crate::agents::truth::instances::{Target, service_at};
 use crate::network::HostId;
 use villein_agent::internal::model::service::State;
 use villein_agent::internal::model::status_items::title;
-use villein_core::time::Duration;
+use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::SortedSet;
 
 /// Time for which `status` must report a service that has vanished. The manual has 10 minutes.
 const MISSED: Duration = Duration::from_mins(9);
 
+/// Time in which news reaches an agent that is in contact with its source, and then its `status`.
+const SPREAD: Duration = Duration::from_secs(10);
+
 /// Whether `status` must report a host as failed; `None` if no agent need know how it has ended.
 fn has_failed(world: &SiteWorld<'_>, host: &SiteHost) -> Option<bool> {
     let Some(absence) = &host.history.absence else { return Some(false) };
 
-    // The operator may have removed it with `force-leave`, on a host that has not told all others yet, or has forgotten that.
-    let mut removals = world.env.truth.forced_leaves.iter();
-    if removals.any(|(_, removed, at)| *removed == host.id && *at >= absence.time.start) {
-        return None;
+    // A `force-leave` counts once its news has spread. If its agent has ended before, it may or may not have.
+    let mut removals = removals_of(world, host).peekable();
+    if removals.peek().is_some() {
+        return removals.any(|removal| has_spread(world, removal)).then_some(false);
     }
 
     let witnesses = absence.witnesses.as_ref()?;
@@ -45,6 +50,31 @@ fn has_failed(world: &SiteWorld<'_>, host: &SiteHost) -> Option<bool> {
         }
         _ => None,
     }
+}
+
+/// Each `force-leave` of a host during its present absence.
+fn removals_of<'w>(world: &'w SiteWorld<'_>, host: &'w SiteHost) -> impl Iterator<Item = &'w Removal> {
+    let is_current = |removal: &&Removal| {
+        let absence = host.history.absence.as_ref();
+        removal.removed == host.id && absence.is_some_and(|absence| removal.at >= absence.time.start)
+    };
+    world.env.truth.forced_leaves.iter().filter(is_current)
+}
+
+/// Time by which the agent that has removed a host has told all others; `None` if it has ended.
+fn spread_at(world: &SiteWorld<'_>, removal: &Removal) -> Option<Instant> {
+    let remover = world.running(removal.on).filter(|host| host.run.number == removal.run)?;
+    present(world).map(|host| world.contact(host, remover) + SPREAD).max()
+}
+
+fn has_spread(world: &SiteWorld<'_>, removal: &Removal) -> bool {
+    spread_at(world, removal).is_some_and(|at| at <= world.now)
+}
+
+/// Whether the news of a `force-leave` may still be under way.
+pub(in crate::agents) fn awaits_removal(world: &SiteWorld<'_>) -> bool {
+    let mut removals = world.hosts.iter().flat_map(|host| removals_of(world, host));
+    removals.any(|removal| spread_at(world, removal).is_some_and(|at| at > world.now))
 }
 
 /// Whether some agent must remember that [`BATCH`] has had an instance.
@@ -93,7 +123,8 @@ pub(in crate::agents) fn hosts(world: &SiteWorld<'_>) -> Option<String> {
             has_drain(other)
                 || seen_by(other, other.id).into_values().any(|state| state == State::Drained)
                 || reported_drained.contains(&name(other.id))
-                    && world.env.truth.instances.may_be_drained(other, Target::App)
+                    && (world.env.truth.instances.may_be_drained(other, Target::App)
+                        || other.twins.may_have_drain())
         };
         let drained: SortedSet<String> =
             present(world).filter(is_drained).map(|host| name(host.id)).collect();
@@ -133,7 +164,7 @@ pub(in crate::agents) fn outages(world: &SiteWorld<'_>) -> Option<String> {
             status.faults.iter().filter(|fault| fault.kind == "unavailable" && fault.weight == "bad");
         let reported: SortedSet<String> = critical
             .map(|fault| fault.subject.to_string().to_lowercase())
-            .filter(|service| service != BATCH || !is_batch_optional)
+            .filter(|service| service != POOL && (service != BATCH || !is_batch_optional))
             .collect();
         let is_wrong = reported != wanted || !wanted.is_empty() && status.verdict == "well";
         is_wrong.then(|| {
@@ -155,6 +186,7 @@ pub(in crate::agents) fn is_nothing_wrong(world: &SiteWorld<'_>) -> bool {
     };
     let has_leader = !world.env.plan.has_duty || world.hosts.iter().any(|host| host.runs_duty());
     has_leader
+        && !world.env.plan.features.has_twins
         && !is_left_with_one_voter(world)
         && unavailable(world).is_empty()
         && world.hosts.iter().all(is_in_order)

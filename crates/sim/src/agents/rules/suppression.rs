@@ -7,6 +7,7 @@ use crate::agents::plan::{APP, Scope, Service, VOTERS, name};
 use crate::agents::site::clients::decode;
 use crate::agents::site::keys::stored;
 use crate::agents::site::machine::{APP_FILE, proxy_file};
+use crate::agents::site::twins::POOL;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::alerts::OpenAlert;
 use crate::agents::truth::history::End;
@@ -80,7 +81,7 @@ fn ask(world: &mut SiteWorld<'_>, host: HostId) -> Vec<Problem> {
     let status: Status = decode(&reply.expect("status does not fail"));
 
     let mut problems = Vec::new();
-    for fault in status.faults {
+    for fault in status.faults.into_iter().filter(|fault| fault.name != POOL) {
         let problem = Problem {
             code: fault.code.to_string(),
             kind: fault.kind.to_string(),

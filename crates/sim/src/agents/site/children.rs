@@ -1,5 +1,6 @@
 //! The children of agents: checks, reload commands, handlers and the commands of `exec`. They outlive their agent.
 
+use super::frontend::{ASK_FRONTEND, CHECK_FRONTEND, RELOAD_FRONTEND};
 use super::machine::{CHECK, DEPLOY, LOADED, ON_MEMBERS, ON_PROBLEM, ON_SERVICES, ON_USER};
 use super::operations::{PACKAGED_RESTART, RESTART};
 use super::{Event, SiteWorld};
@@ -34,6 +35,12 @@ pub(in crate::agents) enum Job {
     },
     /// The question for the revisions that the load balancer runs.
     Loaded,
+    /// The `check`, `reload` and `loaded` of the frontend's file.
+    CheckFrontend {
+        passes: bool,
+    },
+    ReloadFrontend,
+    AskFrontend,
     /// A handler that keeps a list.
     List,
     /// The handler of user events, which has a timeout.
@@ -64,6 +71,11 @@ impl SiteWorld<'_> {
         let job = match &*command {
             CHECK => Job::Check,
             LOADED => Job::Loaded,
+            RELOAD_FRONTEND => Job::ReloadFrontend,
+            ASK_FRONTEND => Job::AskFrontend,
+            check if check.starts_with(CHECK_FRONTEND) => {
+                Job::CheckFrontend { passes: host.passes_frontend_check(check) }
+            }
             ON_MEMBERS => {
                 host.handled.on_member_lines(&variable("SERF_EVENT"), &input);
                 Job::List
@@ -94,9 +106,9 @@ impl SiteWorld<'_> {
         let longest = match job {
             // It ends by itself at last, because its agent may have lost track of it.
             Job::Check | Job::User if hangs => 60_000..61_000,
-            Job::Check | Job::Loaded | Job::List | Job::Alert { .. } => 0..20,
+            Job::Check | Job::Loaded | Job::AskFrontend | Job::List | Job::Alert { .. } => 0..20,
             Job::User => 0..1500,
-            Job::Reload { fails: false } => 0..300,
+            Job::Reload { fails: false } | Job::CheckFrontend { .. } | Job::ReloadFrontend => 0..300,
             Job::Reload { fails: true } | Job::Deploy => 0..6000,
         };
         self.start_child(id, child, job, longest);
@@ -185,6 +197,9 @@ impl SiteWorld<'_> {
                 false
             }
             Job::Reload { fails: true } => !self.hosts[id.index()].has_silent_proxy(),
+            Job::CheckFrontend { passes } => !passes,
+            Job::ReloadFrontend => !self.reload_frontend(id),
+            Job::AskFrontend => self.frontend_revision(id).is_none(),
             job => job == Job::Alert { fails: true },
         };
         self.reap(id, key, ChildStatus::Exited(has_failed.into()));
@@ -217,6 +232,9 @@ impl SiteWorld<'_> {
             Child { is_adopted: true, .. } => Message::Exited(child.id, ChildStatus::Unknown, Vec::new()),
             Child { job: Job::Loaded, .. } => {
                 Message::Exited(child.id, status, host.loaded_revisions.clone().into())
+            }
+            Child { job: Job::AskFrontend, .. } => {
+                Message::Exited(child.id, status, self.frontend_revision(id).unwrap_or_default().into())
             }
             _ => Message::Exited(child.id, status, Vec::new()),
         };

@@ -1,12 +1,12 @@
 //! Where each consumer on a host sends traffic.
 //!
 //! Files, handlers and readers hold lists of their own. DNS and the APIs must be asked, which is expensive, so they are asked
-//! when the agent has counted a change, while they refuse, and otherwise only every few seconds.
+//! when the agent has counted a change or has lost or regained its view, and otherwise only every few seconds.
 
 use super::listeners::{LOCAL, States, healthy, instance_of};
 use super::machine::REGISTER_TOKEN;
 use super::{SiteHost, SiteWorld};
-use crate::agents::plan::{APP, BATCH, FIRST_STEP, Service, host_named};
+use crate::agents::plan::{APP, BATCH, FIRST_STEP, Service, TWIN_PORTS, host_named};
 use crate::agents::planted::Fault;
 use crate::agents::truth::instances::{Instance, label};
 use crate::network::HostId;
@@ -14,7 +14,7 @@ use serde_json::Value;
 use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
 use std::net::IpAddr;
-use villein_agent::internal::agent::lists;
+use villein_agent::internal::agent::{has_stale_services, lists};
 use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Socket};
@@ -51,8 +51,8 @@ pub(in crate::agents) struct Answers {
     /// The last time at which the HTTP API gave no list, and the last at which it gave one.
     pub(in crate::agents) refused_at: Instant,
     pub(in crate::agents) answered_at: Instant,
-    /// The agent's run, and its counts of changes.
-    version: [u64; 3],
+    /// The agent's run, its counts of changes, and whether its view is stale.
+    version: [u64; 4],
     next_query: Instant,
 }
 
@@ -118,11 +118,11 @@ impl SiteWorld<'_> {
 
     fn ask_agent(&mut self, id: HostId, is_forced: bool) {
         let (now, host) = (self.now, &self.hosts[id.index()]);
-        let version = [host.run.number, host.agent.node().changes(), lists(&host.agent).changes()];
-        let is_due = is_forced
-            || version != host.answers.version
-            || host.answers.http.is_none()
-            || host.watcher.needs_list;
+        let is_stale = has_stale_services(&host.agent);
+        let version =
+            [host.run.number, host.agent.node().changes(), lists(&host.agent).changes(), is_stale.into()];
+        let lacks_list = host.answers.http.is_none() || host.watcher.needs_list;
+        let is_due = is_forced || version != host.answers.version || lacks_list && !is_stale;
         if !is_due && now < host.answers.next_query {
             return;
         }
@@ -140,7 +140,8 @@ impl SiteWorld<'_> {
         }
         let http = self.get(id, 0, "/v1/services").map(|body| {
             let body: Value = serde_json::from_str(&body).expect("the agent answers in JSON");
-            body["services"].as_array().into_iter().flatten().map(instance_of).collect()
+            let all = body["services"].as_array().into_iter().flatten().map(instance_of);
+            all.filter(|((_, port), _)| !TWIN_PORTS.contains(port)).collect()
         });
         // A drain does not wait for a client of this route.
         let has_consul = has_apis

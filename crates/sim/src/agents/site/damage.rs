@@ -5,6 +5,7 @@ use super::machine::{SNAPSHOT, proxy_file};
 use super::{Event, SiteWorld};
 use crate::agents::plan::{Operation, Service, Step, host_named};
 use crate::agents::planted::Fault;
+use crate::agents::truth::Removal;
 use crate::network::HostId;
 use villein_core::member::Status;
 use villein_core::time::Duration;
@@ -47,7 +48,8 @@ impl SiteWorld<'_> {
         let Some(host) = self.working(id) else { return };
         let failed = host.agent.node().members().filter(|member| member.status == Status::Failed);
         for node in failed.map(|member| member.name).collect::<Vec<_>>() {
-            self.env.truth.forced_leaves.push((id, host_named(&node.to_string()), self.now));
+            let (run, removed) = (self.hosts[id.index()].run.number, host_named(&node.to_string()));
+            self.env.truth.forced_leaves.push(Removal { on: id, run, removed, at: self.now });
             let request = Request::ForceLeave(ForceLeave { node, prune: false });
             self.send_unawaited(id, &request);
             if self.has(Fault::BelievedRemovals) {

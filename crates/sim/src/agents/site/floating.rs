@@ -1,6 +1,7 @@
 //! The floating addresses of the duty: each host's kernel, and the ARP between them.
 
 use super::{Event, SiteWorld};
+use crate::agents::planted::Fault;
 use crate::leases::kernel::{EXPIRY_DELAY, Kernel};
 use crate::network::{HostId, Transport};
 use villein_agent::internal::features::duties::guard::GuardInput;
@@ -31,6 +32,16 @@ impl Work {
 
 impl SiteWorld<'_> {
     pub(super) fn perform_in_kernel(&mut self, id: HostId, request: KernelRequest) {
+        if self.has(Fault::StickyAddress)
+            && matches!(
+                request,
+                KernelRequest::RemoveAddress { .. }
+                    | KernelRequest::Probe { .. }
+                    | KernelRequest::Solicit { .. }
+            )
+        {
+            return;
+        }
         let (now, mut lifetime) = (self.now, Duration::ZERO);
         match request {
             KernelRequest::SetAddress { seconds, .. } => {

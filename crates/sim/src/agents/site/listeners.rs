@@ -3,7 +3,7 @@
 //! Both keep lists as the manual tells them to, also over restarts of their agent.
 
 use super::SiteWorld;
-use crate::agents::plan::host_named;
+use crate::agents::plan::{TWIN_PORTS, host_named};
 use crate::agents::truth::instances::Instance;
 use crate::agents::world::Message;
 use crate::network::HostId;
@@ -118,6 +118,7 @@ impl Folded {
 
     fn on_service(&mut self, key: Instance, new: &str) {
         match new {
+            _ if TWIN_PORTS.contains(&key.1) => None,
             "gone" => self.services.remove(&key),
             _ => self.services.insert(key, new.to_owned()),
         };

@@ -1,19 +1,26 @@
 //! What a host of a site has beside its agent: configuration, services, children, the load balancer, and listeners.
 
 use super::SiteHost;
+use super::certificates::{self, Certificate, TLS_ADDRESS};
 use super::children::{Child, ChildKey};
 use super::consumers::Answers;
 use super::docker::Docker;
+use super::editions::{self, Editions};
 use super::floating::Work;
+use super::frontend::{self, Frontend};
 use super::guards::Guard;
 use super::keys::{KeyClient, SETTING_FILE, SETTING_TEMPLATE};
 use super::listeners::{Folded, Watcher};
 use super::operations::Ending;
 use super::readers::Reader;
+use super::secrets::{PREFIX, SECRET_FILE, SECRET_TEMPLATE};
+use super::twins::TwinCall;
 use crate::agents::plan::{APP, Plan, Role, Scope, Service, Store, VOTERS, name};
 use crate::agents::truth::history::History;
+use crate::agents::truth::twins::Twins;
 use crate::disk::Disk;
 use crate::host::addr;
+use crate::leases::kernel::{ADDRESSES, ROUTE};
 use crate::network::HostId;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -102,6 +109,13 @@ pub(in crate::agents) struct Machine {
     pub(in crate::agents) loaded_instances: SortedSet<(String, u16)>,
     /// The comments of those files, which have their revisions.
     pub(super) loaded_revisions: String,
+    pub(in crate::agents) frontend: Frontend,
+    pub(in crate::agents) certificate: Certificate,
+    pub(in crate::agents) editions: Editions,
+    /// Set by a planted fault, whose SIGHUP the truth must not know of.
+    pub(super) ignores_next_read: bool,
+    pub(in crate::agents) twins: Twins,
+    pub(super) twin_call: Option<TwinCall>,
     /// One for each of the readers in its role.
     pub(in crate::agents) readers: Vec<Reader>,
     pub(in crate::agents) docker: Docker,
@@ -229,6 +243,7 @@ impl Machine {
         set(plan.store == Some(Store::Lost), "voter", (self.index as usize + 1 == plan.roles.len()).into());
         set(is_voter && plan.store.is_none(), "lease_voters", voters().map(name).collect());
         set(is_voter, "duties", json!([{"name": DUTY, "run": DUTY}]));
+        self.add_features(plan, &mut config);
         if let Some(provision) = &self.provision {
             provision.apply(&mut config);
         }
@@ -236,6 +251,42 @@ impl Machine {
             config[key] = value.clone();
         }
         ConfigFile { path: "/etc/villein/config.json".to_owned(), bytes: config.to_string().into_bytes() }
+    }
+
+    fn add_features(&self, plan: &Plan, config: &mut Value) {
+        let (id, edition) = (HostId(self.index), self.editions.on_disk);
+        let append = |config: &mut Value, key: &str, entry: Value| match &mut config[key] {
+            Value::Array(entries) => entries.push(entry),
+            absent => *absent = json!([entry]),
+        };
+
+        if plan.is_edited(id) {
+            config["tags"] = json!({editions::TAG: edition.number.to_string()});
+        }
+        if plan.has_frontend(id) {
+            config["duties"][0]["addresses"] = json!(ADDRESSES);
+            config["duties"][0]["routes"] = json!([ROUTE]);
+            append(config, "files", frontend::file_entry(id));
+            append(config, "site_checks", frontend::site_check());
+            append(config, "http_addr", TLS_ADDRESS.into());
+            append(config, "tls", certificates::tls_entry());
+        }
+        if plan.features.has_secrets {
+            append(config, "encrypted_prefixes", json!({"prefix": PREFIX}));
+        }
+        if plan.holds_keys(id) {
+            config["kv_keys"] = edition.keys.entries();
+        }
+        if plan.features.has_secrets && self.index == 0 {
+            append(
+                config,
+                "files",
+                json!({"path": SECRET_FILE, "template": SECRET_TEMPLATE.0, "at_least": 0, "mode": "0600"}),
+            );
+        }
+        if plan.features.has_twins && self.role.has_apis {
+            config["exact_registrations"] = true.into();
+        }
     }
 
     /// The generated files of a proxy.
@@ -339,9 +390,10 @@ impl SiteHost {
     pub(super) fn boot_up(&mut self) {
         self.clear_run_dir();
         self.files.extend(
-            [TEMPLATE, SERVICES_TEMPLATE, APP_TEMPLATE, SETTING_TEMPLATE]
+            [TEMPLATE, SERVICES_TEMPLATE, APP_TEMPLATE, SETTING_TEMPLATE, SECRET_TEMPLATE]
                 .map(|(path, text)| (path.to_owned(), text.into())),
         );
+        self.write_template();
         self.load();
     }
 

@@ -4,14 +4,18 @@
 //! nothing.
 
 mod applications;
+mod certificates;
 pub(super) mod children;
 pub(super) mod clients;
 pub(super) mod consumers;
 pub(super) mod damage;
 mod deploy;
 pub(super) mod docker;
+pub(super) mod editions;
 pub(super) mod floating;
+pub(super) mod frontend;
 mod guards;
+pub(super) mod inspections;
 pub(super) mod keys;
 pub(super) mod listeners;
 pub(super) mod machine;
@@ -19,6 +23,8 @@ pub(super) mod notifications;
 mod operations;
 mod partial;
 mod readers;
+pub(super) mod secrets;
+pub(super) mod twins;
 
 use self::children::ChildKey;
 use self::clients::Client;
@@ -28,6 +34,7 @@ use super::plan::{FIRST_STEP, Plan, Step, Store, name, time};
 use super::planted::Fault;
 use super::run::Coverage;
 use super::truth::Truth;
+use super::usage::Usage;
 use super::world::{Environment, Host, Message, World};
 use crate::host::addr;
 use crate::network::HostId;
@@ -38,7 +45,6 @@ use villein_agent::Agent;
 use villein_agent::internal::agent::copied_files;
 use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::internal::features::duties::guard;
-use villein_agent::internal::io::Review;
 use villein_agent::internal::io::{Action, Input};
 use villein_agent::io::{self, Conn, FileOp, KeepOp, ProcessEnv, Socket};
 use villein_core::text::Text;
@@ -62,6 +68,10 @@ pub(super) struct Site<'a> {
     pub(super) uses_keys: bool,
     /// The acknowledged value of the key in the generated files.
     pub(super) setting: Option<String>,
+    secret_clients: secrets::SecretClients,
+    pub(super) inspections: Vec<inspections::Inspection>,
+    /// The settings and the RPC commands that its agents have got; `None` unless a test asks for them.
+    pub(super) usage: Option<Usage>,
     /// Commands that wait for an agent, by the number of their connection.
     clients: SortedMap<u64, Client>,
     /// The bodies or the errors with which plain requests have ended, by the same number.
@@ -86,6 +96,8 @@ pub(super) enum Event {
     Guard(HostId, u64, guard::GuardInput),
     /// A floating address may have expired.
     AddressExpires(HostId),
+    /// The service manager starts a frontend that has crashed.
+    StartFrontend(HostId),
     /// The host gets its carrier back.
     PlugIn(HostId),
     /// That guard looks for an agent.
@@ -110,6 +122,8 @@ impl Environment for Site<'_> {
     type Host = Machine;
     type Event = Event;
 
+    const CHANGES_AGENTS: bool = false;
+
     fn on_event(world: &mut World<Self>, event: Event) {
         match event {
             Event::Step(step) => world.operate(step),
@@ -122,6 +136,7 @@ impl Environment for Site<'_> {
             Event::Guard(host, number, input) => world.on_guard_event(host, number, input),
             Event::GuardSeeks(host, number) => world.connect_guard(host, number),
             Event::AddressExpires(host) => world.expire_addresses(host),
+            Event::StartFrontend(host) => world.start_frontend(host),
             Event::PlugIn(host) => world.set_carrier(host, true),
             Event::ExecTick(conn) => world.on_exec_tick(conn),
             Event::ContainerExits(host, slot, port) => world.remove_container(host, slot, port),
@@ -140,21 +155,29 @@ impl Environment for Site<'_> {
             let run = world.hosts[from.index()].run.number;
             world.hosts[host.index()].history.on_packet(from, run, world.now);
         }
-        true
+        if let (Some(usage), Message::Data(Conn::Rpc(_), bytes)) = (&mut world.env.usage, message) {
+            usage.on_request(bytes);
+        }
+        !world.swallows(message)
     }
 
     fn perform(world: &mut World<Self>, host: HostId, action: Action<'_>) {
+        if world.env.plan.features.has_secrets && !world.env.plan.holds_keys(host) {
+            world.look_for_secrets(host, action);
+        }
         match action {
             Action::ListListeners { id, ports } => world.list_listeners(host, id, ports),
             Action::ProbeAccepts { id, addr, .. } => world.probe_container(host, id, addr),
             Action::UnixRequest { id, request, .. } => world.on_docker_request(host, id, request),
             Action::UnixClose(id) => drop(world.hosts[host.index()].docker.waiting.remove(&id)),
-            // A site has no users, so only a write can show that it is denied.
-            Action::CheckWritable(_) => {}
+            Action::ProbeUrl { id, probe } => world.probe_url(host, id, probe),
             Action::Conn { conn: Conn::Http(conn), op } if conn & consumers::SINGLE_REQUEST != 0 => {
                 world.on_single_response(host, conn, op);
             }
             Action::Conn { conn: Conn::Http(conn), .. } if conn & partial::STALLED_CLIENT != 0 => {}
+            Action::Conn { conn: Conn::Http(conn), op } if conn & twins::TWIN_CLIENT != 0 => {
+                world.on_twin_response(host, conn, op);
+            }
             Action::Conn { conn: Conn::Http(conn), op } if conn & keys::KEY_CLIENT != 0 => {
                 world.on_key_response(host, conn, op);
             }
@@ -175,17 +198,6 @@ impl Environment for Site<'_> {
                 let found = SocketAddr::new(ip.parse().expect("the configuration has only addresses"), port);
                 let delay = world.quick();
                 world.post(host, delay, Input::Resolved { id, result: Ok(vec![found].into()) });
-            }
-            Action::Review(_) => {
-                let files = vec![world.hosts[host.index()].config_file(world.env.plan)];
-                let review = Review::Read { files, templates: Vec::new() };
-                world.post(host, Duration::ZERO, Input::Reviewed(review.into()));
-            }
-            Action::ReadConfig(_) => {
-                let machine = &world.hosts[host.index()];
-                let files = vec![machine.config_file(world.env.plan)];
-                world.env.truth.on_configured(machine);
-                world.post(host, Duration::ZERO, Input::ConfigRead(Ok(files.into())));
             }
             Action::File { path, .. }
                 if path.starts_with("/etc/lb") && world.hosts[host.index()].answers.http.is_none() =>
@@ -210,7 +222,7 @@ impl Environment for Site<'_> {
                 world.perform(host, action);
                 world.on_exit(host, status);
             }
-            _ => world.perform(host, action),
+            _ => world.perform_for_settings(host, action),
         }
     }
 }
@@ -242,6 +254,9 @@ impl<'a> SiteWorld<'a> {
             operated_at: Instant::ORIGIN,
             uses_keys: plan.store == Some(Store::Managed),
             setting: None,
+            secret_clients: secrets::SecretClients::default(),
+            inspections: Vec::new(),
+            usage: plan.records_usage.then(Usage::default),
             clients: SortedMap::new(),
             replies: SortedMap::new(),
             last_number: 0,
@@ -290,6 +305,35 @@ impl<'a> SiteWorld<'a> {
         self.env.plan.planted == Some(fault)
     }
 
+    /// Performs what concerns the files with an agent's settings, and passes all else on.
+    fn perform_for_settings(&mut self, id: HostId, action: Action<'_>) {
+        match action {
+            Action::ReadConfig(_) => {
+                let host = &mut self.hosts[id.index()];
+                if !std::mem::take(&mut host.ignores_next_read) {
+                    host.editions.on_read(false, self.now);
+                }
+                let files = vec![host.config_file(self.env.plan)];
+                self.env.truth.on_configured(host);
+                self.post(id, Duration::ZERO, Input::ConfigRead(Ok(files.into())));
+            }
+            Action::File { op: FileOp::ReadTemplate { .. }, path, .. }
+                if path == frontend::FRONTEND_TEMPLATE =>
+            {
+                self.hosts[id.index()].editions.on_template_requested();
+                self.perform(id, action);
+            }
+            Action::Review(request) => self.review(id, request),
+            Action::Preflight(_) => self.preflight(id),
+            Action::LoadTls(files) => self.load_tls(id, files),
+            // A site has no users, so only a write can show that it is denied, and no file is public.
+            Action::CheckWritable(_) => {}
+            Action::FindPublic(_) => self.post(id, Duration::ZERO, Input::Public(Vec::new())),
+            Action::FindExposed(_) => self.post(id, Duration::ZERO, Input::Inspected(Box::default())),
+            _ => self.perform(id, action),
+        }
+    }
+
     /// Boots the host if it is off, and starts an agent.
     pub(super) fn start(&mut self, id: HostId) {
         if self.running(id).is_some() || self.hosts[id.index()].is_retired {
@@ -301,7 +345,8 @@ impl<'a> SiteWorld<'a> {
         if let Some(fault) = plan.planted {
             fault.before_start(host);
         }
-        if !std::mem::replace(&mut host.has_power, true) {
+        let is_boot = !std::mem::replace(&mut host.has_power, true);
+        if is_boot {
             host.boot = if plan.planted == Some(Fault::UnnoticedBoot) { id.0.into() } else { number };
             host.boot_up();
             host.docker.boot(self.now);
@@ -324,7 +369,14 @@ impl<'a> SiteWorld<'a> {
             host.files.retain(|name, _| !paths.iter().any(|path| path == name));
             host.events.clear();
         }
+        host.editions.on_read(true, self.now);
         self.env.truth.on_configured(host);
+        if let Some(usage) = &mut self.env.usage {
+            usage.on_settings(&host.config_file(plan));
+        }
+        if is_boot {
+            self.start_frontend(id);
+        }
         self.replace_agent(id, agent);
         let service = Some(io::Service { unit: operations::UNIT.to_owned(), is_of_user: false });
         let run_files = machine::RUN_FILES.into();

@@ -1,6 +1,7 @@
 //! The handler of `problem`: whether it can deliver a message, and what that message claims.
 
 use super::SiteWorld;
+use super::twins::POOL;
 use crate::agents::plan::name;
 use crate::agents::planted::Fault;
 use crate::network::HostId;
@@ -76,6 +77,7 @@ impl SiteWorld<'_> {
         let service = alert["subject"].as_str()?.to_lowercase();
 
         match (alert["code"].as_str()?, alert["end"].as_str()) {
+            _ if service == POOL => None,
             ("host-failed", None) => host.map(Claim::HostFailed),
             ("host-failed", Some("repaired")) => host.map(Claim::HostRepaired),
             ("service-down" | "service-vanished" | "service-missing", None) => {

@@ -1,18 +1,21 @@
 //! What each operation does to a site. One that is not possible at its time does nothing.
 
 use super::listeners::{Folded, Watcher};
-use super::machine::{Image, SNAPSHOT};
+use super::machine::{DUTY, Image, SNAPSHOT};
 use super::readers::Reader;
+use super::secrets::CallKind;
 use super::{Event, SiteWorld};
 use crate::agents::plan::{BATCH_SLOT, Operation, Scope, Step, VOTERS};
 use crate::agents::planted::Fault;
 use crate::agents::truth::history::End;
 use crate::agents::truth::instances::Target;
+use crate::agents::truth::twins::Place;
 use crate::network::{Change, HostId, Transport};
 use villein_agent::internal::client::exec::Pace;
 use villein_agent::internal::io::Input;
 use villein_agent::io::Signal;
 use villein_core::time::{Duration, Instant};
+use villein_rpc::internal::{AnyRequest, MoveDuty};
 
 pub(super) const UNIT: &str = "villein.service";
 
@@ -56,6 +59,7 @@ impl SiteWorld<'_> {
             Operation::Restart(pause) => self.terminate(id, RESTART, pause),
             Operation::Stop(pause) => self.terminate(id, STOP, pause),
             Operation::Reboot(pause) => {
+                host.twins.on_end_of_boot(Place::Unknown);
                 self.env.truth.instances.on_shutdown(id);
                 self.terminate(id, SHUTDOWN, pause);
             }
@@ -142,7 +146,35 @@ impl SiteWorld<'_> {
                 host.is_rolled_back = true;
                 self.terminate(id, RESTART, pause);
             }
+            operation if operation.kind().is_of_feature() => self.operate_on_features(id, operation),
             operation => self.operate_on_instances(id, operation),
+        }
+    }
+
+    fn operate_on_features(&mut self, id: HostId, operation: Operation) {
+        match operation {
+            Operation::Inspect(choice) => self.inspect(id, choice),
+            Operation::EditTemplate(template, is_forced) => self.edit_template(id, template, is_forced),
+            Operation::DeafFrontend(time) => self.deafen_frontend(id, time),
+            Operation::CrashFrontend(time) => self.crash_frontend(id, time),
+            Operation::ShortCertificate(life) => self.install_certificate(id, Some(life)),
+            Operation::RenewCertificate => self.install_certificate(id, None),
+            Operation::Unplug(time) => {
+                self.set_carrier(id, false);
+                self.plan(time, Event::PlugIn(id));
+            }
+            Operation::MoveDuty => {
+                self.send_plain(
+                    id,
+                    &AnyRequest::MoveDuty(MoveDuty { name: DUTY.into(), ..MoveDuty::default() }),
+                );
+            }
+            Operation::ChangeKeys(change, is_forced) => self.change_keys(id, change, is_forced),
+            Operation::PutSecret(slot) => self.put_secret(id, slot),
+            Operation::GetSecret(slot) => self.read_secret(id, slot, CallKind::Get),
+            Operation::ExportSecret(slot) => self.read_secret(id, slot, CallKind::Export),
+            Operation::ImportSecret(slot) => self.import_secret(id, slot),
+            operation => self.operate_on_twins(id, operation),
         }
     }
 
@@ -269,6 +301,8 @@ impl SiteWorld<'_> {
         (host.has_power, host.guard) = (false, None);
         host.work.power_off();
         host.children.clear();
+        host.frontend.running = None;
+        host.twins.on_end_of_boot(Place::Absent);
         host.loaded.clear();
         host.loaded_instances.clear();
         host.readers.fill_with(Reader::default);
@@ -282,9 +316,11 @@ impl SiteWorld<'_> {
     fn swap_disk(&mut self, id: HostId, image: Image, pause: Duration, is_backup: bool) {
         self.cut_power(id, pause);
         self.env.uses_keys &= !is_backup;
+        let hosts = self.hosts.len();
         let host = &mut self.hosts[id.index()];
         host.replace_disk(image);
-        host.history.run_without_catalog = None;
+        host.history.on_disk_replaced(hosts);
+        host.twins.on_disk_replaced();
         host.watcher = Watcher::default();
         self.env.truth.instances.on_disk_replaced(id, is_backup, self.now);
         self.env.truth.on_disk_replaced(id, is_backup, self.now);

@@ -1,12 +1,12 @@
 //! When the agents of each host have worked, how they have ended, and what a host can therefore be expected to know.
 
 use super::HEALING;
-use crate::agents::plan::VOTERS;
+use crate::agents::plan::{FIRST_STEP, VOTERS};
 use crate::agents::site::{SiteHost, SiteWorld};
-use crate::network::HostId;
+use crate::network::{HostId, Transport};
 use std::ops::Range;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Time in which a cluster that is otherwise in order marks a dead member as failed. The manual has 3 to 4 s.
 pub(in crate::agents) const DETECTION: Duration = Duration::from_secs(7);
@@ -51,6 +51,8 @@ pub(in crate::agents) struct History {
     heard: SortedMap<HostId, (u64, Instant)>,
     /// For each other host, the time since which this one must know it as a member.
     met: SortedMap<HostId, Instant>,
+    /// The hosts of which the last news that can have reached it is that they are down or out of reach.
+    bad_news: SortedSet<HostId>,
     /// The last time at which it must have known an instance of the service that no file names.
     pub(in crate::agents) saw_batch: Instant,
 }
@@ -113,6 +115,16 @@ impl History {
         }
     }
 
+    pub(in crate::agents) fn may_have_bad_news(&self, other: HostId) -> bool {
+        self.bad_news.contains(&other)
+    }
+
+    /// Another disk may have the news of any earlier time.
+    pub(in crate::agents) fn on_disk_replaced(&mut self, hosts: usize) {
+        self.run_without_catalog = None;
+        self.bad_news = (0..hosts as u32).map(HostId).collect();
+    }
+
     pub(in crate::agents) fn has_shut_down(&self, absence: &Absence) -> bool {
         self.powered_off_at == absence.time.end
     }
@@ -164,10 +176,50 @@ impl SiteWorld<'_> {
         heard.map_or(awake + HEALING, |(_, first)| awake.max(*first)).max(self.env.truth.settled_at())
     }
 
+    /// Bad news reaches a host while it reaches any other one. Only contact with its subject is sure to correct it.
+    fn update_news(&mut self, working: &[HostId]) {
+        let (now, is_calm) = (self.now, self.network.is_calm(self.now));
+        let links = |id: HostId| {
+            let others = self.hosts.iter().filter(move |other| other.id != id);
+            let pairs = others.flat_map(move |other| [(id, other.id), (other.id, id)]);
+            pairs.flat_map(|(from, to)| {
+                [Transport::Udp, Transport::Tcp].map(|by| self.network.is_open(now, from, to, by))
+            })
+        };
+        let is_heard = |id| is_calm || links(id).any(|is_open| is_open);
+        let is_isolated = |id| self.env.truth.isolation_at(id, now).is_some();
+        // The isolation of one host makes no other one look bad to those that hear anything.
+        let has_link_fault = self.env.truth.link_faults_end().is_some_and(|end| now <= end);
+
+        let mut changes = Vec::new();
+        for host in self.hosts.iter().filter(|host| host.exit.is_none() && is_heard(host.id)) {
+            for other in self.hosts.iter().filter(|other| other.id != host.id) {
+                let is_bad = !working.contains(&other.id) || has_link_fault || is_isolated(other.id);
+                if is_bad != host.history.may_have_bad_news(other.id)
+                    && (is_bad || self.contact(host, other) + DETECTION <= now)
+                {
+                    changes.push((host.id, other.id, is_bad));
+                }
+            }
+        }
+        for (id, other, is_bad) in changes {
+            let news = &mut self.hosts[id.index()].history.bad_news;
+            if is_bad {
+                news.insert(other)
+            } else {
+                news.remove(&other)
+            };
+        }
+    }
+
     /// Notes who is in contact, and who has witnessed the end of an agent.
     pub(super) fn update_histories(&mut self) {
         let ids = || (0..self.env.plan.roles.len() as u32).map(HostId);
         let working: Vec<HostId> = ids().filter(|id| self.working(*id).is_some()).collect();
+        // The hosts boot one after another, which is no news.
+        if self.now >= FIRST_STEP {
+            self.update_news(&working);
+        }
         for (id, other) in working.iter().flat_map(|id| working.iter().map(move |other| (id, *other))) {
             let (host, peer) = (&self.hosts[id.index()], &self.hosts[other.index()]);
             if !host.must_know(peer, self.now)

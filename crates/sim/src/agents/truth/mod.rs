@@ -6,11 +6,14 @@ pub(super) mod alerts;
 mod events;
 pub(super) mod history;
 pub(super) mod instances;
+pub(super) mod secrets;
 pub(super) mod traffic;
+pub(super) mod twins;
 
 use self::alerts::Alerts;
 use self::events::Events;
 use self::instances::{Instance, Instances};
+use self::secrets::Secrets;
 use self::traffic::Exclusion;
 use super::plan::{Scope, Service, name};
 use super::rules::is_drained;
@@ -60,14 +63,23 @@ pub(super) struct Truth {
     pub(super) unasked: Vec<(HostId, HostId, bool)>,
     /// State files that could not be written, and whether `status` has named them.
     pub(super) unwritable_files: Vec<(HostId, String, bool)>,
-    /// Each `force-leave` so far: the host on which it has run, the host that it has removed, and its time.
-    pub(super) forced_leaves: Vec<(HostId, HostId, Instant)>,
+    pub(super) forced_leaves: Vec<Removal>,
+    pub(super) secrets: Secrets,
     pub(super) events: Events,
     pub(super) instances: Instances,
     /// The hosts of the last `exec`, and its `-keep`.
     pub(super) deployment: (SortedSet<String>, usize),
     /// For each start of its script, by how many hosts the idle ones have exceeded `-keep`.
     pub(super) spare_hosts: Vec<isize>,
+}
+
+/// A `force-leave`.
+pub(super) struct Removal {
+    /// The host on which it has run, and the run of the agent there.
+    pub(super) on: HostId,
+    pub(super) run: u64,
+    pub(super) removed: HostId,
+    pub(super) at: Instant,
 }
 
 struct Change {
@@ -227,7 +239,7 @@ impl Truth {
         };
         self.forced_leaves
             .iter()
-            .any(|(on, removed, at)| (*on, *removed) == (host, other) && *at >= isolation.start)
+            .any(|one| (one.on, one.removed) == (host, other) && one.at >= isolation.start)
     }
 
     pub(super) fn on_blackout(&mut self, time: Range<Instant>) {
@@ -351,6 +363,7 @@ impl SiteWorld<'_> {
                 || is_member && !named.contains(proxy)
                 || has_no_excuse && is_steady(host) && is_steady(*proxy)
         };
-        self.hosts.iter().filter(|host| host.role.is_proxy).map(|host| host.id).filter(is_live).collect()
+        let is_balancer = |host: &&SiteHost| host.role.is_proxy || self.env.plan.has_frontend(host.id);
+        self.hosts.iter().filter(is_balancer).map(|host| host.id).filter(is_live).collect()
     }
 }

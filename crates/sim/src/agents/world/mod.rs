@@ -34,7 +34,7 @@ use villein_sorted::internal::{SortedMap, SortedSet};
 const DATAGRAM_HEADERS: u64 = 42;
 
 /// Time of day at which each world begins: 2026-11-22 20:08:16 UTC.
-const EPOCH: i64 = 1_795_378_096;
+pub(super) const EPOCH: i64 = 1_795_378_096;
 
 /// Inputs of one agent at one instant that mean that it spins.
 const SPIN: u32 = 100_000;
@@ -48,6 +48,9 @@ pub trait Environment: Sized {
     type Host;
     /// Something that it has planned with [`World::plan`].
     type Event;
+
+    /// Whether it may change an agent or its exit status directly, so that each run must ask all agents for their deadlines.
+    const CHANGES_AGENTS: bool = true;
 
     /// Handles an event whose time has come.
     fn on_event(world: &mut World<Self>, event: Self::Event);
@@ -331,8 +334,7 @@ impl<E: Environment> World<E> {
 
     /// Advances the time. At equal times, messages come before ticks.
     pub fn run_until(&mut self, end: Instant) {
-        // A test may have changed an agent or its exit status directly.
-        for index in 0..self.hosts.len() {
+        for index in (0..self.hosts.len()).filter(|_| E::CHANGES_AGENTS) {
             self.schedule_tick(self.id(index));
         }
         loop {

@@ -1,0 +1,69 @@
+//! The commands that only read. They run at any moment, and so meet each half-finished state of an agent.
+
+use super::SiteWorld;
+use crate::agents::plan::name;
+use crate::agents::planted::Fault;
+use crate::agents::world::Message;
+use crate::network::HostId;
+use villein_agent::io::Conn;
+use villein_core::time::Instant;
+use villein_rpc::internal::{AnyRequest, InstancesOf};
+use villein_rpc::request::{CoordinateOf, Doctor, MemberFilter, Monitor, Query, Stream, Why};
+
+/// A command that waits for its agent.
+pub(in crate::agents) struct Inspection {
+    conn: u64,
+    pub(in crate::agents) host: HostId,
+    pub(in crate::agents) command: String,
+    pub(in crate::agents) sent: Instant,
+}
+
+impl SiteWorld<'_> {
+    pub(super) fn inspect(&mut self, id: HostId, choice: u8) {
+        let node = || name(HostId(u32::from(choice) % self.hosts.len() as u32)).into();
+        let all = [
+            AnyRequest::Members,
+            AnyRequest::MembersFiltered(MemberFilter {
+                status: "alive|left".into(),
+                ..MemberFilter::default()
+            }),
+            AnyRequest::Instances(InstancesOf::default()),
+            AnyRequest::Resolve(InstancesOf::default()),
+            AnyRequest::Doctor(Doctor::default()),
+            AnyRequest::Audit(Doctor::default()),
+            AnyRequest::Why(Why { node: node() }),
+            AnyRequest::GetCoordinate(CoordinateOf { node: node() }),
+            AnyRequest::Duties,
+            AnyRequest::Voters,
+            AnyRequest::Stats,
+            AnyRequest::Config,
+            AnyRequest::ListKeys,
+            AnyRequest::Watch,
+            AnyRequest::Stream(Stream { filter: "*".into() }),
+            AnyRequest::Monitor(Monitor { log_level: "debug".into() }),
+            AnyRequest::Query(Query { name: "load".into(), request_ack: true, ..Query::default() }),
+        ];
+        let request = &all[usize::from(choice) % all.len()];
+        let Some(conn) = self.send_plain(id, request) else { return };
+        let command = String::from_utf8_lossy(request.command()).into_owned();
+        self.env.inspections.push(Inspection { conn, host: id, command, sent: self.now });
+    }
+
+    /// Forgets the commands that have ended.
+    pub(in crate::agents) fn follow_inspections(&mut self) {
+        for inspection in std::mem::take(&mut self.env.inspections) {
+            if self.is_waiting(inspection.conn) {
+                self.env.inspections.push(inspection);
+            } else {
+                self.env.replies.remove(&inspection.conn);
+            }
+        }
+    }
+
+    /// Whether a planted fault keeps this message from its agent.
+    pub(super) fn swallows(&self, message: &Message) -> bool {
+        let is_inspection = |conn| self.env.inspections.iter().any(|inspection| inspection.conn == conn);
+        self.has(Fault::LostRequests)
+            && matches!(message, Message::Data(Conn::Rpc(conn), _) if is_inspection(*conn))
+    }
+}
