@@ -12,15 +12,20 @@ permissions:
 jobs:
   worlds:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 330
     container:
       image: rust:1.95-bookworm
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      # A failing world prints the command that repeats it.
-      - run: cargo xtask ci worlds
+      # The build and the last batch come on top of these minutes.
+      - run: cargo xtask campaign 270 "$SEED"
         env:
-          CARGO_INCREMENTAL: 0
-          VILLEIN_WORLDS_SEED: ${{ github.sha }}-${{ github.run_id }}
+          SEED: ${{ github.sha }}-${{ github.run_id }}
+      - if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: failing-worlds
+          path: target/campaign
+          if-no-files-found: ignore

@@ -2,6 +2,7 @@
 
 mod arm64;
 mod book;
+mod campaign;
 mod cargo;
 mod ci;
 mod citations;
@@ -57,6 +58,7 @@ Check it:
     ci [LANE ...]             Run all checks that a change must pass, or some lanes of them
     ci --additions            Run the lanes that `.ci/run --full` adds to those
     sim [SCENARIO ...]        Simulate thousands of nodes; without arguments, list the scenarios
+    campaign MINUTES SEED     Run random worlds of every kind for so long, and keep the failing ones in target/campaign
     bench [SCENARIO ...]      Benchmark Villein against Serf, Consul and others; see --help
     fuzz [TARGET ...]         Run all or some fuzz targets; --seconds N sets the duration, and --repack stores new inputs";
 
@@ -74,6 +76,7 @@ fn main() -> ExitCode {
         ["arm64", directory] => report(arm64::run(Some(directory))),
         ["bench", ref arguments @ ..] => cargo::run_package(&["--profile=sim"], "villein-bench", arguments),
         ["book"] => report(book::build()),
+        ["campaign", minutes, seed] => report(campaign::run(minutes, seed)),
         ["checksums", dir] => report(checksums::write(Path::new(dir), None)),
         ["checksums", dir, "--key", key] => report(checksums::write(Path::new(dir), Some(Path::new(key)))),
         ["ci", ci::IN_BACKGROUND, lane] => ci::run_background(lane),
