@@ -71,6 +71,7 @@ impl Agent {
                 Effect::RestoreFiles(restoration) => self.restore_files(*restoration, out),
                 Effect::RejectConfig => self.on_setback(Setback::Rejected),
                 Effect::RefuseConfig => self.on_setback(Setback::Refused),
+                Effect::PinTemplates => self.send(files::Input::PinTemplates, out),
                 Effect::RefreshFiles => self.send(files::Input::Refresh, out),
                 Effect::ReadManifest => self.send(files::Input::ReadManifest, out),
                 Effect::InspectStore => self.send_to_store(store::Input::Inspect, out),

@@ -75,6 +75,8 @@ pub(crate) enum Effect {
     RejectConfig,
     /// `villein reload` has refused the files, because they would do harm.
     RefuseConfig,
+    /// `villein reload` begins, and may refuse the templates on the disk.
+    PinTemplates,
     /// The generated files are to follow the present state at once, because a reload waits for them.
     RefreshFiles,
     /// Reads the list of the files that the agent has written. An agent without files has had no use for it so far.

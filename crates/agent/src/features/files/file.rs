@@ -51,6 +51,9 @@ pub(super) struct GeneratedFile {
     /// The services that its text names. Finding them compiles it, so that is done only when it changes.
     named_services: SortedSet<String>,
     template_use: TemplateUse,
+    /// Set while the template on the disk may be one that `villein reload` has refused or taken back. Not even a failure then
+    /// has it read.
+    is_template_pinned: bool,
     /// Reason why the file stays as it is, if it was logged.
     held_for: Option<HoldReason>,
     /// Why the last attempt to write it has failed.
@@ -95,10 +98,10 @@ pub(super) struct GeneratedFile {
 /// What the next round does about the template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TemplateUse {
-    ReadAgain,
+    Read,
     Keep,
-    /// The one on the disk was taken back, so not even a failure has it read.
-    Pinned,
+    /// The last round has failed, and the error may be in the template.
+    Retry,
 }
 
 /// How far a file has followed the last change of its inputs.
@@ -132,7 +135,8 @@ impl GeneratedFile {
             basis: Basis::Present,
             template: None,
             named_services: SortedSet::new(),
-            template_use: TemplateUse::ReadAgain,
+            template_use: TemplateUse::Read,
+            is_template_pinned: false,
             held_for: None,
             fault: None,
             lack: None,
@@ -239,8 +243,13 @@ impl GeneratedFile {
 
     /// The template that must be read before the contents can be made.
     pub(super) fn unread_template(&self) -> Option<&Path> {
+        let is_due = match self.template_use {
+            TemplateUse::Read => true,
+            TemplateUse::Keep => false,
+            TemplateUse::Retry => !self.is_template_pinned || self.template.is_none(),
+        };
         match &self.rule.source {
-            Source::Template(path) if self.template_use == TemplateUse::ReadAgain => Some(path),
+            Source::Template(path) if is_due => Some(path),
             _ => None,
         }
     }
@@ -268,12 +277,19 @@ impl GeneratedFile {
             self.named_services = template.named_services();
         }
         self.template = Some(template);
-        self.template_use = if is_pinned { TemplateUse::Pinned } else { TemplateUse::Keep };
+        self.template_use = TemplateUse::Keep;
+        self.is_template_pinned |= is_pinned;
     }
 
     /// Has the next round read the template again.
     pub(super) fn expire_template(&mut self) {
-        self.template_use = TemplateUse::ReadAgain;
+        self.template_use = TemplateUse::Read;
+        self.is_template_pinned = false;
+    }
+
+    /// Keeps the present template until the next reload, or the one that the last reload has yet to read.
+    pub(super) fn pin_template(&mut self) {
+        self.is_template_pinned = true;
     }
 
     /// The template that it was last made from, or is about to be.
@@ -626,9 +642,8 @@ impl GeneratedFile {
                 }
             }
             Err(why) => {
-                // The error may be in the template, so it is read again for the next attempt.
-                if self.template_use != TemplateUse::Pinned {
-                    self.expire_template();
+                if self.template_use == TemplateUse::Keep {
+                    self.template_use = TemplateUse::Retry;
                 }
                 self.dependencies = None;
                 let why = escape::line(why.as_bytes()).into_owned();

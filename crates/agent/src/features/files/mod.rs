@@ -110,6 +110,8 @@ pub(crate) enum Input<'a> {
     Reload,
     /// Follows a `Reload`, whose templates are not to be read from the disk.
     Templates(GivenTemplates),
+    /// `villein reload` judges the templates on the disk, so only a reload may apply them.
+    PinTemplates,
     Stop,
     Tick,
     /// The member list can no longer be trusted, or can be trusted again.
@@ -191,6 +193,7 @@ impl Files {
                     }
                 }
             }
+            Input::PinTemplates => self.groups.files_mut().for_each(GeneratedFile::pin_template),
             Input::Stop => self.is_running = false,
             Input::Tick => self.on_tick(cx),
             Input::Stale(stale) => self.stale = stale,

@@ -88,6 +88,9 @@ impl Reloads {
             return cx.respond(client, Response::Done(Err(why.to_owned())));
         }
 
+        if !flags.is_dry_run {
+            cx.emit(Effect::PinTemplates);
+        }
         cx.out.preflight(PreflightRequest {
             paths: reloader.paths().iter().map(|path| path.as_os_str().as_encoded_bytes().to_vec()).collect(),
             is_staged: flags.is_staged,
