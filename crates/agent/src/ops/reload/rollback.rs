@@ -71,6 +71,8 @@ impl Previous {
         let mut previous = Previous::default();
         for (effect, rule) in effects.iter_mut().zip(&proposed.files).filter(|(one, _)| one.is_redefined) {
             match view.features.files.report().definition(&rule.plan.path) {
+                // An agent that has just started has not read this template yet, so it has none to go back to.
+                Some((old, None)) if old.is_same(rule) => {}
                 Some((old, template)) => previous.changed.push(ChangedEntry {
                     rule: old.with_permissions_of(rule),
                     template: template.cloned(),
