@@ -64,7 +64,10 @@ impl Agent {
         for &feature in Feature::ALL {
             if self.features.needs_tick(feature, now) {
                 with_cx!(self, out, |cx| self.features.tick(feature, cx));
-                self.propagate(out);
+                // DNS only reads what the others share, and has a tick for each query.
+                if !matches!(feature, Feature::Dns) {
+                    self.propagate(out);
+                }
             }
         }
 
