@@ -29,14 +29,16 @@ pub(super) fn measure(run: &Run<'_>, directory: &Path, figures: &mut Figures) ->
         for _ in 0..run.pick(6, 2) {
             site.wait_until_asleep()?;
             callgrind.zero()?;
-            get("/metrics")?;
+            let page = get("/metrics")?;
             site.wait_until_asleep()?;
-            profiles.push(callgrind.dump()?);
+            let profile = callgrind.dump()?;
+            // After a long stall the agent takes itself for partitioned, and judges no service, which is cheap.
+            profiles.extend(page.lines().any(|line| line == "villein_sees_cluster 1").then_some(profile));
         }
         callgrind.instrument(false)?;
 
-        let cheapest =
-            profiles.into_iter().min_by_key(|profile| profile.instructions).expect("there are rounds");
+        let cheapest = profiles.into_iter().min_by_key(|profile| profile.instructions);
+        let cheapest = cheapest.ok_or("the agent takes itself for partitioned")?;
         fs::write(directory.join(format!("{name}-x1.out")), cheapest.text)?;
         Ok(cheapest.instructions as f64)
     };
