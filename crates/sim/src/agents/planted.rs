@@ -87,7 +87,7 @@ pub enum Fault {
     BelievedRemovals,
     /// A file with a key is written only once.
     UnwatchedKey,
-    /// A guard leaves its addresses to expire, and looks for no other holder.
+    /// A guard gives its addresses a lifetime of a minute, leaves them to expire, and looks for no other holder.
     StickyAddress,
     /// An agent takes the revision in its file for the one that the program runs.
     UnconfirmedRevision,

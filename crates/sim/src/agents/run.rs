@@ -138,12 +138,17 @@ impl Run<'_> {
 
         let needs_operator = |host: &&SiteHost| remedies::needs_operator(&self.world, host);
         let hosts: Vec<HostId> = self.world.hosts.iter().filter(needs_operator).map(|host| host.id).collect();
+        let has_work = !hosts.is_empty();
         for id in hosts {
             self.world.hosts[id.index()].certificate.renew();
             let keys = remedies::all_keys(&self.world, &self.world.hosts[id.index()]);
             self.world.edit(id, Template::Sound, keys, false);
         }
-        self.wait(RELOAD, is_idle)?;
+        if has_work {
+            self.wait(RELOAD, is_idle)?;
+            // `status` reuses the answers of its last round.
+            self.wait(STATUS_PAUSE, |_| false)?;
+        }
         self.require_of_status(Rule::RemediesWork, remedies::unrepaired)
     }
 

@@ -86,7 +86,7 @@ pub(in crate::agents) fn needs_operator(world: &SiteWorld<'_>, host: &SiteHost) 
     let editions = &host.editions;
     editions.on_disk.template != Template::Sound
         || editions.is_rejected
-        || editions.unapplied.contains(&editions.on_disk.number)
+        || !editions.is_applied
         || host.certificate.is_short()
         || world.env.plan.holds_keys(host.id) && editions.on_disk.keys != all_keys(world, host)
 }

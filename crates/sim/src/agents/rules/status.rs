@@ -20,8 +20,8 @@ use villein_sorted::internal::SortedSet;
 /// Time for which `status` must report a service that has vanished. The manual has 10 minutes.
 const MISSED: Duration = Duration::from_mins(9);
 
-/// Time in which news reaches an agent that is in contact with its source, and then its `status`.
-const SPREAD: Duration = Duration::from_secs(10);
+/// Time in which a removal reaches all agents after a partition. Its gossip is over, so only their periodic exchanges carry it.
+const SPREAD: Duration = Duration::from_mins(4);
 
 /// Whether `status` must report a host as failed; `None` if no agent need know how it has ended.
 fn has_failed(world: &SiteWorld<'_>, host: &SiteHost) -> Option<bool> {

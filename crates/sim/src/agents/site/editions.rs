@@ -34,7 +34,9 @@ pub(in crate::agents) struct Edition {
 #[derive(Default)]
 pub(in crate::agents) struct Editions {
     pub(in crate::agents) on_disk: Edition,
-    /// The editions that nothing has had a reason to apply.
+    /// Whether a start, a signal or a command has applied that edition.
+    pub(in crate::agents) is_applied: bool,
+    /// The editions that a command previews or has refused, and that nothing else has had a reason to apply.
     pub(in crate::agents) unapplied: SortedSet<u64>,
     /// The keys that the agent may have, the latest last.
     pub(in crate::agents) possible_keys: Vec<Keys>,
@@ -84,6 +86,7 @@ impl Editions {
         }
         self.possible_keys.push(self.on_disk.keys);
         self.unapplied.remove(&self.on_disk.number);
+        self.is_applied = true;
         self.is_rejected = false;
         self.read_at = now;
         self.templates = Reading::Due;
@@ -146,20 +149,20 @@ impl SiteWorld<'_> {
         let edition = Edition { number: self.new_number(), template, keys };
         self.trace(id, format_args!("EDITION {edition:?}"));
 
-        let has_frontend = self.env.plan.has_frontend(id);
         let host = &mut self.hosts[id.index()];
         host.editions.on_disk = edition;
         host.editions.is_rejected = false;
-        // An agent that has yet to read its templates may get the new one.
-        if !has_frontend || host.editions.templates == Reading::Done {
-            host.editions.unapplied.insert(edition.number);
-        }
+        host.editions.is_applied = false;
         host.write_template();
 
         let flags = Reload { is_forced: is_forced || self.has(Fault::AlwaysForced), ..Reload::default() };
         let Some(conn) = self.send_plain(id, &AnyRequest::Reload(flags)) else { return };
         let began = self.now;
         let editions = &mut self.hosts[id.index()].editions;
+        // An agent that has yet to read its templates may get the new one.
+        if !self.env.plan.has_frontend(id) || editions.templates == Reading::Done {
+            editions.unapplied.insert(edition.number);
+        }
         let earlier_keys = editions.keys();
         editions.possible_keys.push(keys);
         editions.command = Some(Command {
@@ -242,9 +245,12 @@ impl SiteWorld<'_> {
         // Without a reply, the agent has ended, and may have applied the edition before.
         let may_have_applied = reply.is_none() || report.as_ref().is_some_and(|report| report.is_applied);
         let editions = &mut self.hosts[id.index()].editions;
-        if may_have_applied {
+        // Without a verdict, a file that fails may read its template again.
+        if may_have_applied || report.is_none() {
             editions.unapplied.remove(&command.edition.number);
-        } else if !command.is_overtaken {
+        }
+        editions.is_applied |= report.as_ref().is_some_and(|report| report.is_applied);
+        if !may_have_applied && !command.is_overtaken {
             editions.possible_keys.pop();
         }
         let is_rejected = |report: &ReloadReport| {

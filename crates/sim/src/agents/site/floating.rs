@@ -45,6 +45,7 @@ impl SiteWorld<'_> {
         let (now, mut lifetime) = (self.now, Duration::ZERO);
         match request {
             KernelRequest::SetAddress { seconds, .. } => {
+                let seconds = if self.has(Fault::StickyAddress) { 60 } else { seconds };
                 lifetime = Duration::from_secs(seconds.into()) + self.rng.duration_below(EXPIRY_DELAY);
                 self.plan(lifetime, Event::AddressExpires(id));
             }

@@ -272,6 +272,10 @@ impl SiteWorld<'_> {
         let is_behind = host.failing_until() > Instant::ORIGIN && self.now < host.failing_until() + REWRITE;
         let began = host.ending.map_or(self.now, |ending| ending.since);
         host.history.on_end(end, began..self.now, is_behind || end == End::Crash);
+        // A leave is noted in the state files, so an agent that has not read them yet ends as for a restart.
+        if self.now < host.has_files_at() {
+            host.history.is_fresh = false;
+        }
         if is_behind {
             host.handled = Folded::default();
         } else if has_lost_writes {

@@ -41,7 +41,7 @@ pub(in crate::agents) struct History {
     /// The last time at which it was not a member by its own will; `NEVER` while it is not.
     left_until: Instant,
     /// Whether its agent has started after a boot or a leave, so that no stored result of a check counts.
-    pub(super) is_fresh: bool,
+    pub(in crate::agents) is_fresh: bool,
     /// Whether these operations have ever happened to it.
     pub(in crate::agents) has_stepped_clock: bool,
     pub(in crate::agents) has_frozen: bool,

@@ -69,7 +69,7 @@ impl SiteHost {
     }
 
     /// Time by which its agent has read its state files.
-    fn has_files_at(&self) -> Instant {
+    pub(in crate::agents) fn has_files_at(&self) -> Instant {
         self.run.frozen_until + if self.slow_until > self.run.started { SLACK * 10 } else { Duration::ZERO }
     }
 
