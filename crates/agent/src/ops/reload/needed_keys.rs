@@ -1,7 +1,7 @@
 //! Finds the stored values that this host can decrypt now, and could not after a reload.
 //!
-//! The running agent may have the last copy of their key. Invariant: a key counts as unneeded only if a quorum has shown that, or
-//! if there is no store.
+//! The running agent may have the last copy of their key. Invariant: a key counts as unneeded only if a quorum has shown that. An
+//! agent that knows of no store may only have lost its state, and not have heard of the voters yet.
 
 use super::findings::{Findings, HarmKind};
 use crate::cx::Cx;
@@ -94,7 +94,7 @@ impl NeededKeys {
         self.step = match outcome {
             Ok(found) => Step::Examining { found, next: 0 },
             Err(error) => {
-                self.failure = Some(error).filter(|error| *error != Error::NoStore);
+                self.failure = Some(error);
                 self.unread.clear();
                 Step::Idle
             }

@@ -85,10 +85,12 @@ fn key_that_stored_values_need_is_dropped_only_by_force() {
 }
 
 #[test]
-fn key_is_dropped_without_a_store_but_not_while_no_voter_answers() {
+fn key_is_not_dropped_while_no_voter_is_known_or_answers() {
     let host = &Host::new("two", "127.135.2.2", Runtime::Smol, |_| json!({"voter": false}));
     assert_applied(host, &with_keys(&[key("typo", "C", true)]));
-    assert_applied(host, &with_keys(&[key("old", "A", true), key("unused", "B", false)]));
+    // A rebuilt host that has not heard of the voters yet looks the same.
+    assert_harm(host, &with_keys(&[key("old", "A", true), key("unused", "B", false)]), "key-may-be-needed");
+    assert_eq!(reload(host, "-force", 0)["result"], "applied");
 
     let voter = holder("127.135.2.1");
     write(host, "token", &succeeds(&voter, "token"));
