@@ -71,8 +71,9 @@ impl Previous {
         let mut previous = Previous::default();
         for (effect, rule) in effects.iter_mut().zip(&proposed.files).filter(|(one, _)| one.is_redefined) {
             match view.features.files.report().definition(&rule.plan.path) {
-                // An agent that has just started has not read this template yet, so it has none to go back to.
-                Some((old, None)) if old.is_same(rule) => {}
+                // After a start or a signal, the agent may have no template yet, or may have read the new one during the preview.
+                Some((old, template))
+                    if old.is_same(rule) && (template.is_none() || template == effect.template.as_ref()) => {}
                 Some((old, template)) => previous.changed.push(ChangedEntry {
                     rule: old.with_permissions_of(rule),
                     template: template.cloned(),
