@@ -266,6 +266,8 @@ impl GeneratedFile {
     pub(super) fn take_template(&mut self, read: Result<Option<Vec<u8>>, String>) -> Result<(), String> {
         self.lack = None;
         let Source::Template(path) = &self.rule.source else { return Ok(()) };
+        // This stays if the template is unusable.
+        self.template_use = TemplateUse::Retry;
         let bytes = read?.ok_or_else(|| format!("open {}: no such file or directory", path.display()))?;
         self.adopt_template(GivenTemplate { template: Template::read(path, &bytes)?, is_pinned: false });
         Ok(())
