@@ -142,7 +142,7 @@ impl Run<'_> {
         for id in hosts {
             self.world.hosts[id.index()].certificate.renew();
             let keys = remedies::all_keys(&self.world, &self.world.hosts[id.index()]);
-            self.world.edit(id, Template::Sound, keys, false);
+            self.world.edit(id, Template::Sound, keys, remedies::needs_force(&self.world));
         }
         if has_work {
             self.wait(RELOAD, is_idle)?;

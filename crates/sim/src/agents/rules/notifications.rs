@@ -209,8 +209,13 @@ impl Evidence<'_, '_> {
         }
         let Some(isolation) = self.world.env.truth.last_isolation(self.message.sender) else { return false };
 
-        // A host that knew of its isolation, and says that it is back in an intact cluster, must blame nobody.
+        // A host that knew of its isolation, and says that it is back in an intact cluster, must blame nobody. One whose operator
+        // has removed the others does not look for them, so it cannot know when the isolation ends.
+        let has_removed = |other: &SiteHost| {
+            self.world.env.truth.has_removed(self.message.sender, other.id, self.message.sent)
+        };
         let is_back = isolation.end < self.message.sent
+            && !self.others().any(has_removed)
             && isolation.end.since(isolation.start) > NOTICED
             && !self.message.says_partitioned
             && !self.others().any(|host| self.is_disturbed(host));

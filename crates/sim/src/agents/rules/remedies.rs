@@ -91,6 +91,11 @@ pub(in crate::agents) fn needs_operator(world: &SiteWorld<'_>, host: &SiteHost) 
         || world.env.plan.holds_keys(host.id) && editions.on_disk.keys != all_keys(world, host)
 }
 
+/// Without a healthy backend, even a correct file fails the site check that an outdated one may pass.
+pub(in crate::agents) fn needs_force(world: &SiteWorld<'_>) -> bool {
+    serving(world, Service::Web).next().is_none()
+}
+
 /// The keys of a host after the operator has restored all that any host has had.
 pub(in crate::agents) fn all_keys(world: &SiteWorld<'_>, host: &SiteHost) -> Keys {
     let newest =

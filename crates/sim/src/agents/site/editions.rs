@@ -159,21 +159,14 @@ impl SiteWorld<'_> {
         let Some(conn) = self.send_plain(id, &AnyRequest::Reload(flags)) else { return };
         let began = self.now;
         let editions = &mut self.hosts[id.index()].editions;
-        // An agent that has yet to read its templates may get the new one.
-        if !self.env.plan.has_frontend(id) || editions.templates == Reading::Done {
-            editions.unapplied.insert(edition.number);
-        }
+        // An agent that has yet to read its templates gets the new one without a preview, and without checks.
+        let is_previewed = !self.env.plan.has_frontend(id) || editions.templates == Reading::Done;
+        editions.unapplied.extend(is_previewed.then_some(edition.number));
+        let had_served = (!is_previewed).then_some(false);
         let earlier_keys = editions.keys();
         editions.possible_keys.push(keys);
-        editions.command = Some(Command {
-            conn,
-            edition,
-            is_forced,
-            began,
-            earlier_keys,
-            is_overtaken: false,
-            had_served: None,
-        });
+        editions.command =
+            Some(Command { conn, edition, is_forced, began, earlier_keys, is_overtaken: false, had_served });
     }
 
     pub(super) fn preflight(&mut self, id: HostId) {
