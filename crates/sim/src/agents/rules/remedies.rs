@@ -7,6 +7,7 @@ use crate::agents::plan::{KEY_HOLDERS, Service, Template, name};
 use crate::agents::site::frontend::{Answer, FRONTEND_FILE};
 use crate::agents::site::secrets::Keys;
 use crate::agents::site::{SiteHost, SiteWorld};
+use crate::agents::truth::secrets::Value;
 use crate::network::HostId;
 use villein_agent::internal::model::out_of_service;
 use villein_rpc::internal::problems::{Status, StatusFault};
@@ -62,7 +63,7 @@ pub(in crate::agents) fn defects(world: &SiteWorld<'_>) -> Vec<(HostId, Defect)>
 }
 
 fn lacks_key(world: &SiteWorld<'_>, host: &SiteHost) -> bool {
-    let generation = world.env.truth.secrets.stored(0).and_then(|value| value.generation());
+    let generation = world.env.truth.secrets.stored(0).and_then(Value::generation);
     let keys = host.editions.keys().filter(|_| world.env.uses_keys && host.id.0 == 0);
     keys.zip(generation).is_some_and(|(keys, generation)| !keys.has(generation))
 }
