@@ -15,6 +15,7 @@ use crate::limits;
 use crate::member::{MemberEventKind, Status};
 use crate::note::Note;
 use crate::snapshot::owner::Owner;
+use crate::snapshot::standing::Standing;
 use crate::snapshot::{Details, Known, Record, Snapshot};
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
@@ -166,7 +167,10 @@ impl SnapshotWriter {
         self.forget(name.clone(), cx);
         self.record(record(name.clone(), node.socket_addr()), cx);
         if cx.date > 0 {
-            self.record(Record::Since(name, cx.date), cx);
+            // The date tells whether the failure was doubted, so it must not precede the doubt if the clock is set back.
+            let doubted_since =
+                if let Standing::Doubting { since } = self.known.standing { since } else { 0 };
+            self.record(Record::Since(name, cx.date.max(doubted_since)), cx);
         }
     }
 

@@ -128,7 +128,12 @@ impl Solitude {
                 Standing::Alone { presumed_until: self.presumption.map_or(0, |presumed| presumed.date) }
             }
         } else {
-            let since = *self.doubted_since.get_or_insert(date(cx));
+            let since = self.doubted_since.get_or_insert(date(cx));
+            // The clock may have been set back before the first failure.
+            if !matches!(self.standing, Standing::Doubting { .. }) {
+                *since = date(cx).min(*since);
+            }
+            let since = *since;
             self.believed_failures = self.believed_failures.min(failures);
             if failures > self.believed_failures { Standing::Doubting { since } } else { self.standing }
         };
