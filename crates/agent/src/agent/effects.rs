@@ -23,6 +23,7 @@ use villein_core::internal::{
     bar, catalog, give_up_awaited, hurry_snapshot, record_file_stamp, record_standing, replace_keyring, seal,
 };
 use villein_core::io as node_io;
+use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_rpc::internal::Voters;
 
@@ -81,7 +82,6 @@ impl Agent {
                 }
                 Effect::GiveUpAwaited => give_up_awaited(&mut self.node, self.clock.now),
                 Effect::RecordStanding(standing) => record_standing(&mut self.node, standing, self.clock.now),
-                Effect::ForcedOut(name) => self.on_forced_out(name, out),
                 Effect::Seal(expelled) => self.on_seal(expelled, out),
                 Effect::Bar(hosts) => bar(&mut self.node, hosts),
                 Effect::ReplaceKeyring(keyring) => self.replace_keyring(keyring, out),
@@ -128,6 +128,7 @@ impl Agent {
         self.follow_barred(out);
     }
 
+    /// An operator has removed this member, so its vote may go to another host.
     fn on_forced_out(&mut self, name: Text, out: &mut Outbox) {
         self.send(cluster::Input::ForcedOut, out);
         self.send(duties::Input::ForcedOut(&name), out);
@@ -165,11 +166,29 @@ impl Agent {
             self.ids.calls.remove(call);
         }
         let sets_tags = matches!(command, Command::SetTags(_));
+
+        // The node may refuse to prune a member that is alive, and a refused command must not cost that member its vote.
+        let mut undecided = None;
+        if let Command::ForceLeave { name, prune } = &command {
+            if *prune && self.has_found_alive(name) {
+                undecided = Some(name.clone());
+            } else {
+                self.on_forced_out(name.clone(), out);
+            }
+        }
+
         self.drive_node(node_io::Input::Command { id, command }, out);
+        if let Some(name) = undecided.filter(|name| !self.has_found_alive(name)) {
+            self.on_forced_out(name, out);
+        }
         if sets_tags {
             self.send(cluster::Input::TagsChanged, out);
             self.send(health::Input::TagsChanged, out);
         }
+    }
+
+    fn has_found_alive(&self, name: &Text) -> bool {
+        self.node.member(name).is_some_and(|member| member.status == Status::Alive) && !self.node.awaits(name)
     }
 
     fn transition(&mut self, transition: Transition, out: &mut Outbox) {

@@ -109,8 +109,6 @@ pub(crate) enum Effect {
     StoreInspected(Option<Box<villein_rpc::internal::Voters>>),
     /// Record how a handler of `problem` has ended: its program, and the reason if it has failed.
     HandlerEnded(String, Option<String>),
-    /// An operator has removed this member, so its vote may go to another host.
-    ForcedOut(Text),
     /// The members of the snapshot that have not answered count as failed.
     GiveUpAwaited,
     /// The next agent must know this conclusion.

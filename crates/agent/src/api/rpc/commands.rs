@@ -218,11 +218,6 @@ impl Session {
     fn force_leave(&mut self, seq: u64, body: &request::ForceLeave, cx: &mut Cx<'_>) -> Outcome {
         let prune = if body.prune { " (prune)" } else { "" };
         cx.log(Level::Info, "agent", &format!("Force leaving node{prune}: {}", escape::line(&body.node)));
-        // The node refuses to prune a member that is alive, and a refused command must not cost that member its vote.
-        let is_alive = cx.node.member(&body.node).is_some_and(|member| member.status == Status::Alive);
-        if !(body.prune && is_alive) || cx.node.awaits(&body.node) {
-            cx.emit(Effect::ForcedOut(body.node.clone()));
-        }
         let command = Command::ForceLeave { name: body.node.clone(), prune: body.prune };
         self.hand_over(seq, RequestKind::Plain, command, cx)
     }

@@ -271,6 +271,13 @@ impl Operator<'_> {
 mod tests {
     use super::*;
 
+    /// The last host has not given the other one up yet, and still prunes it.
+    #[test]
+    #[ignore = "slow"]
+    fn pruned_suspect_loses_its_seat() {
+        assert_eq!(run(&Seed::new("jan4-op3/219"), None, None, &Selection::default()).violation, None);
+    }
+
     #[test]
     #[ignore = "slow"]
     fn rules_find_planted_mistakes() {
