@@ -37,7 +37,7 @@ const fn seldom(faults: [Kind; 3]) -> [Kind; 16] {
 /// A rule, and what draws its worlds.
 type Aim = (Rule, fn(Seed) -> Plan);
 
-const AIMS: [Aim; 14] = [
+const AIMS: [Aim; 15] = [
     (Rule::HeardStaysIn, |seed| Plan::draw_from(seed, &seldom([Kind::ForceLeave, Kind::Kill, Kind::Drain]))),
     (Rule::IsolatedBlamesNobody, |seed| {
         isolating(Plan::draw_from(seed, &seldom([Kind::Isolate, Kind::Stop, Kind::Kill])))
@@ -51,6 +51,7 @@ const AIMS: [Aim; 14] = [
     }),
     (Rule::SecretsStayReadable, with_secrets),
     (Rule::NamedInstanceIsMeant, with_twins),
+    (Rule::DrainIsLoaded, with_drained_site),
     (Rule::RollbackIsPartial, |seed| with_edits(seed, [Template::Unloadable, Template::BreaksSite])),
     (Rule::ReloadIsTrue, |seed| with_edits(seed, [Template::Sound, Template::BreaksSite])),
     (Rule::FailuresAreNotified, with_dead_host),
@@ -119,6 +120,13 @@ fn with_secrets(seed: Seed) -> Plan {
 fn with_twins(seed: Seed) -> Plan {
     let mut plan = Plan::draw_from(seed, &seldom([Kind::Restart, Kind::Kill, Kind::SlowDisk]));
     plan.add_twins();
+    plan
+}
+
+fn with_drained_site(seed: Seed) -> Plan {
+    let mut plan =
+        Plan::draw_from(seed, &[Kind::Drain, Kind::Drain, Kind::Undrain, Kind::Restart, Kind::Tag]);
+    plan.add_site();
     plan
 }
 

@@ -165,7 +165,13 @@ impl Memory {
                     && world.may_be_drained(&world.hosts[instance.0.index()], instance.1)
             };
 
-            if is_wrong || lags {
+            // An agent that is about to exit answers nobody, but still learns of failures.
+            let is_unobserved = host.exit.is_none()
+                && world.working(host.id).is_none()
+                && world.now <= self.listed_at + SPREAD
+                && host.history.may_have_bad_news(instance.0);
+
+            if is_wrong || lags || is_unobserved {
                 self.unwritten.insert(*instance, world.now);
             }
         }

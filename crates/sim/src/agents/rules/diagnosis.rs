@@ -18,6 +18,9 @@ use villein_sorted::internal::SortedMap;
 /// Pause between two rounds of questions about one problem.
 const REPEAT: Duration = Duration::from_secs(15);
 
+/// Time for which an agent holds its files after a partition.
+const REJOIN: Duration = Duration::from_secs(10);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Problem {
     /// The client of keys on this host is not served.
@@ -112,6 +115,10 @@ impl Oracle {
                 && !history.may_have_bad_news(other.id)
                 && !world.env.truth.has_removed(host, other.id, world.now)
         };
+        // Of two hosts, neither can tell which one has failed.
+        if world.hosts.iter().filter(is_blameless).count() < 2 {
+            return Ok(());
+        }
         for other in world.hosts.iter().filter(is_blameless) {
             let blame = status.faults.iter().find(|fault| fault.hosts.contains(&name(other.id).into()));
             self.require(Rule::IsolatedBlamesNobody, blame.is_none(), || format!("{} {blame:?}", context()))?;
@@ -155,8 +162,12 @@ fn problems(world: &SiteWorld<'_>) -> Vec<Problem> {
         {
             all.push(Problem::Unserved(host.id));
         }
+        // One that is back from an isolation needs a moment to catch up, which is no problem yet.
+        let isolation = world.env.truth.last_isolation(host.id);
+        let is_rejoining = isolation.is_some_and(|time| (time.end..time.end + REJOIN).contains(&world.now));
         // Another host may have the files of a load balancer from its image, and nothing that reads them.
         if host.role.is_proxy
+            && !is_rejoining
             && host
                 .loaded
                 .iter()

@@ -96,7 +96,8 @@ impl Editions {
     }
 
     pub(super) fn on_template_requested(&mut self) {
-        if self.templates == Reading::Due {
+        // A preview reads them too.
+        if self.templates == Reading::Due && self.command.is_none() {
             self.templates = Reading::Begun;
         }
     }

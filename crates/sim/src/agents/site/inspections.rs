@@ -60,10 +60,14 @@ impl SiteWorld<'_> {
         }
     }
 
-    /// Whether a planted fault keeps this message from its agent.
+    /// Whether a planted fault keeps this message from its agent. The handshake passes, or the agent would hang up.
     pub(super) fn swallows(&self, message: &Message) -> bool {
-        let is_inspection = |conn| self.env.inspections.iter().any(|inspection| inspection.conn == conn);
-        self.has(Fault::LostRequests)
-            && matches!(message, Message::Data(Conn::Rpc(conn), _) if is_inspection(*conn))
+        let (true, Message::Data(Conn::Rpc(conn), bytes)) = (self.has(Fault::LostRequests), message) else {
+            return false;
+        };
+        let is_request = |inspection: &Inspection| {
+            inspection.conn == *conn && String::from_utf8_lossy(bytes).contains(&inspection.command)
+        };
+        self.env.inspections.iter().any(is_request)
     }
 }

@@ -115,6 +115,11 @@ impl History {
         }
     }
 
+    /// Whether its present agent has had a packet from another host.
+    pub(super) fn has_heard(&self, other: HostId) -> bool {
+        self.heard.contains_key(&other)
+    }
+
     pub(in crate::agents) fn may_have_bad_news(&self, other: HostId) -> bool {
         self.bad_news.contains(&other)
     }

@@ -328,14 +328,23 @@ impl SiteWorld<'_> {
         named: &[HostId],
     ) -> Vec<HostId> {
         let own = &self.hosts[host.index()];
+        // An agent that starts takes a member of its snapshot for removed if that is silent, and no other member knows it.
+        let is_forgotten = |other: &SiteHost| {
+            let knows_it = |third: &SiteHost| {
+                third.id != host && self.working(third.id).is_some() && third.must_know(other, since)
+            };
+            !own.history.has_heard(other.id) && !self.hosts.iter().any(knows_it)
+        };
         let is_unasked = |other: &&SiteHost| {
             other.id != host
                 && !other.role.speaks_serf
+                && !is_forgotten(other)
                 && own.must_know(other, since)
                 && !asked.contains(&other.id)
         };
         let unasked =
             self.hosts.iter().filter(is_unasked).map(|other| (host, other.id, named.contains(&other.id)));
+        let unasked: Vec<_> = unasked.collect();
         self.env.truth.unasked.extend(unasked);
         let now = self.now;
         let is_steady =
