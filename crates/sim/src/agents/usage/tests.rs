@@ -2,7 +2,7 @@
 
 use super::Usage;
 use crate::agents::episodes::{Selection, Trial};
-use crate::agents::plan::{Ending, Plan};
+use crate::agents::plan::{Ending, Plan, Store};
 use crate::agents::{bootstrap, elections, operator, run};
 use crate::seed::Seed;
 use villein_agent::internal::config::raw::all_settings;
@@ -10,7 +10,7 @@ use villein_rpc::internal::AnyRequest;
 use villein_sorted::internal::SortedSet;
 
 /// Rounds with a world of each kind, after which all that is still unused counts as forgotten.
-const ROUNDS: u32 = 200;
+const ROUNDS: u32 = 90;
 
 /// A reason, and the names to which it applies.
 type Exemption = (&'static str, &'static str);
@@ -58,14 +58,16 @@ const UNUSED_SETTINGS: [Exemption; 9] = [
     ),
 ];
 
-const UNUSED_COMMANDS: [Exemption; 5] = [
+const UNUSED_COMMANDS: [Exemption; 7] = [
     ("It admits or refuses a single client, whatever faults there are.", "auth exec-signed exec-proof"),
-    ("Only clients of earlier releases and Serf's own send it.", "heed leave join respond stop"),
+    ("Only clients of earlier releases and Serf's own send it.", "heed leave join respond"),
     ("Only the library sends it, which has a simulation of its own.", "state ack"),
     (
         "The command line sets a host up with it, and worlds give hosts their settings instead.",
-        "token join-token encrypt",
+        "token join-token encrypt reset",
     ),
+    ("It reports work that has ended without its agent, as the worlds of `leases` do without RPC.", "ended"),
+    ("Only the fleet rotates the gossip key to its end, and that is no random world.", "remove-key"),
     ("It only changes what `status` or a handler is told.", "dismiss dismiss-moves notify-test"),
 ];
 
@@ -82,12 +84,15 @@ fn each_setting_and_command_is_in_a_world_or_has_a_reason() {
             commands.strike(&usage.commands);
         }
         if settings.missing.is_empty() && commands.missing.is_empty() {
-            return;
+            break;
         }
     }
-    panic!(
-        "no world uses {:?} and {:?}: add them to one, or list them here",
-        settings.missing, commands.missing
+
+    let missing: Vec<_> = settings.missing.iter().chain(&commands.missing).collect();
+    let needless: Vec<_> = settings.needless.iter().chain(&commands.needless).collect();
+    assert!(
+        missing.is_empty() && needless.is_empty(),
+        "no world uses {missing:?}: add each to one, or list it here; worlds use {needless:?}, which need no reason"
     );
 }
 
@@ -95,6 +100,7 @@ fn each_setting_and_command_is_in_a_world_or_has_a_reason() {
 fn worlds(round: u32) -> Vec<Usage> {
     let seed = Seed::new(format!("usage/{round}"));
     let plan = Plan { records_usage: true, ending: Ending::Brief, ..Plan::draw(seed.clone()) };
+    let plan = if round == 1 { plan.with_store(Store::Lost) } else { plan };
     let mut all = vec![run::run(&plan, false).usage];
 
     if round.is_multiple_of(3) {
@@ -109,6 +115,8 @@ fn worlds(round: u32) -> Vec<Usage> {
 struct Table {
     missing: SortedSet<&'static str>,
     exempt: SortedSet<&'static str>,
+    /// Those that are listed although a world uses them.
+    needless: SortedSet<String>,
 }
 
 impl Table {
@@ -118,12 +126,12 @@ impl Table {
         for name in &exempt {
             assert!(missing.remove(name), "{name} is listed, but its table does not have it");
         }
-        Table { missing, exempt }
+        Table { missing, exempt, needless: SortedSet::new() }
     }
 
     fn strike(&mut self, used: &SortedSet<String>) {
         for name in used {
-            assert!(!self.exempt.contains(name.as_str()), "a world uses {name}, so it needs no reason");
+            self.needless.extend(self.exempt.contains(name.as_str()).then(|| name.clone()));
             self.missing.remove(name.as_str());
         }
     }
