@@ -25,6 +25,13 @@ pub enum Extent {
     Whole,
 }
 
+/// The reasons for which an expression costs too much, each with its remedy.
+const TOO_LONG: &str = "expressions are too long (shorten them, or send several requests)";
+const TOO_LARGE: &str = "expression is too large (write + or * in place of a large count)";
+const TOO_MANY_FOLDED: &str = "ranges are too wide to ignore their case (narrow them, or remove the flag i)";
+const TOO_WIDE: &str = "the expressions of this request together have too many alternatives, sets and repetitions \
+                        (write + or * in place of a large count, or send several requests)";
+
 /// Limit for the cost of all expressions in one request.
 #[derive(Debug)]
 pub struct Allowance {
@@ -93,11 +100,11 @@ impl Allowance {
             _ => Refusal::Malformed(why.to_owned()),
         })?;
         self.spend(translated.wide_sets * limits::EXPRESSION_WIDE_SET)?;
-        self.folded = (self.folded.checked_sub(translated.folded))
-            .ok_or(Refusal::TooCostly("ranges are too wide to ignore their case"))?;
+        self.folded =
+            (self.folded.checked_sub(translated.folded)).ok_or(Refusal::TooCostly(TOO_MANY_FOLDED))?;
         let width = self.width.saturating_add(translated.width);
         if width > self.most_width {
-            return Err(Refusal::TooCostly("expressions have too many alternatives, sets and repetitions"));
+            return Err(Refusal::TooCostly(TOO_WIDE));
         }
 
         let pattern = [before, &translated.pattern, after].concat();
@@ -108,7 +115,7 @@ impl Allowance {
     }
 
     fn spend(&mut self, bytes: usize) -> Result<(), Refusal> {
-        self.text = self.text.checked_sub(bytes).ok_or(Refusal::TooCostly("expressions are too long"))?;
+        self.text = self.text.checked_sub(bytes).ok_or(Refusal::TooCostly(TOO_LONG))?;
         Ok(())
     }
 }
@@ -137,7 +144,7 @@ impl std::error::Error for Refusal {}
 /// place.
 fn refusal(error: &regex::Error) -> Refusal {
     if matches!(error, regex::Error::CompiledTooBig(_)) {
-        return Refusal::TooCostly("expression is too large");
+        return Refusal::TooCostly(TOO_LARGE);
     }
     let text = error.to_string();
     let last = text.lines().last().unwrap_or_default();
@@ -305,7 +312,7 @@ mod tests {
             assert!(compile(expr.as_bytes(), Part).is_ok(), "{expr}");
         }
         let refusal = compile(format!("(?i){all}{all}").as_bytes(), Part).unwrap_err();
-        assert_eq!(refusal, Refusal::TooCostly("ranges are too wide to ignore their case"));
+        assert_eq!(refusal, Refusal::TooCostly(TOO_MANY_FOLDED));
     }
 
     #[test]
@@ -371,7 +378,7 @@ mod tests {
     fn the_cost_of_a_request_is_bounded() {
         assert!(Allowance::new(limits::EXPRESSIONS, 1).is_some());
         assert!(Allowance::new(limits::EXPRESSIONS + 1, 1).is_none());
-        let too_large = Refusal::TooCostly("expression is too large");
+        let too_large = Refusal::TooCostly(TOO_LARGE);
         assert_eq!(compile(br"(((a{100}){100}){100}){100}", Part).unwrap_err(), too_large);
         let deep = "(".repeat(limits::EXPRESSION_DEPTH + 1);
         assert!(matches!(compile(deep.as_bytes(), Part), Err(Refusal::TooCostly(_))));
