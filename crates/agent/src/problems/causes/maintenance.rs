@@ -41,7 +41,7 @@ impl PlannedWork {
             PlannedWork::Away => "is shut down",
             PlannedWork::Restarting => "is restarting its agent",
             PlannedWork::Leaving => "is leaving",
-            PlannedWork::JustStarted => "has just started",
+            PlannedWork::JustStarted => "has just started or returned",
         }
     }
 }
