@@ -18,26 +18,38 @@ pub struct Agenda<T> {
     items: Vec<Option<T>>,
     free: Vec<u32>,
     planned: u64,
+    /// Number of the plans before that of the item that was taken last.
+    taken: u64,
 }
 
 impl<T> Default for Agenda<T> {
     fn default() -> Agenda<T> {
-        Agenda { order: BinaryHeap::new(), items: Vec::new(), free: Vec::new(), planned: 0 }
+        Agenda { order: BinaryHeap::new(), items: Vec::new(), free: Vec::new(), planned: 0, taken: 0 }
     }
 }
 
 impl<T> Agenda<T> {
     /// Plans an item.
     pub fn plan(&mut self, at: Instant, item: T) {
+        self.insert(at, self.planned, item);
+        self.planned += 1;
+    }
+
+    /// Puts back the item that was taken last, for a later time. Items that were planned after it cannot overtake it, so a
+    /// process gets its input in order even if it is suspended again before it has resumed.
+    pub(crate) fn postpone(&mut self, until: Instant, item: T) {
+        self.insert(until, self.taken, item);
+    }
+
+    fn insert(&mut self, at: Instant, rank: u64, item: T) {
         let place = self.free.pop().unwrap_or_else(|| {
             assert!(self.items.len() < 1 << PLACE_BITS, "more than 16 million things lie ahead");
             self.items.push(None);
             self.items.len() as u32 - 1
         });
         self.items[place as usize] = Some(item);
-        let number = u128::from(self.planned) << PLACE_BITS | u128::from(place);
+        let number = u128::from(rank) << PLACE_BITS | u128::from(place);
         self.order.push(Reverse(u128::from(at.as_nanos()) << 64 | number));
-        self.planned += 1;
     }
 
     /// Time of the next item.
@@ -49,6 +61,7 @@ impl<T> Agenda<T> {
     pub fn take(&mut self, end: Instant) -> Option<(Instant, T)> {
         let Reverse(entry) = *self.order.peek().filter(|Reverse(entry)| time(*entry) <= end)?;
         self.order.pop();
+        self.taken = entry as u64 >> PLACE_BITS;
         let place = entry as u32 & ((1 << PLACE_BITS) - 1);
         let item = self.items[place as usize].take().expect("each entry has its item");
         self.free.push(place);
@@ -74,6 +87,21 @@ fn time(entry: u128) -> Instant {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn item_that_is_postponed_twice_is_not_overtaken() {
+        let at = Instant::from_nanos;
+        let mut agenda = Agenda::default();
+        agenda.plan(at(1), "first");
+        agenda.plan(at(2), "second");
+        for until in [3, 4, 4] {
+            let (_, item) = agenda.take(at(3)).expect("it is due");
+            agenda.postpone(at(until), item);
+        }
+
+        assert_eq!(agenda.take(at(4)), Some((at(4), "first")));
+        assert_eq!(agenda.take(at(4)), Some((at(4), "second")));
+    }
 
     #[test]
     fn events_are_ordered_by_time_then_insertion() {

@@ -187,7 +187,7 @@ impl World {
         let Some(agent) = self.machines[at].agent.as_mut().filter(|agent| agent.pid == pid) else { return };
         match event {
             _ if self.now < agent.frozen_until => {
-                return self.agenda.plan(agent.frozen_until, Scheduled::Agent(at, pid, event));
+                return self.agenda.postpone(agent.frozen_until, Scheduled::Agent(at, pid, event));
             }
             AgentEvent::Tick if self.now < agent.tick_at => return,
             AgentEvent::Tick => {

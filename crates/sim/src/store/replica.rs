@@ -70,7 +70,7 @@ impl World {
         };
         match event {
             _ if self.now < process.frozen_until => {
-                self.agenda.plan(process.frozen_until, Scheduled::Replica(at, pid, event));
+                self.agenda.postpone(process.frozen_until, Scheduled::Replica(at, pid, event));
             }
             ReplicaEvent::Open(open) => {
                 let (file, mut out) = (self.machines[at].files.store.log(), Vec::new());

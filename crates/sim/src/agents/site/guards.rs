@@ -117,7 +117,7 @@ impl SiteWorld<'_> {
     pub(super) fn on_guard_event(&mut self, id: HostId, number: u64, input: GuardInput) {
         let (now, thaw) = (self.now, self.hosts[id.index()].work.frozen_until);
         if now < thaw {
-            return self.plan(thaw.since(now), Event::Guard(id, number, input));
+            return self.postpone(thaw, Event::Guard(id, number, input));
         }
         // A state must not be older than the guard's last request.
         let is_state = matches!(input, GuardInput::Kernel(KernelEvent::State(_)));

@@ -332,6 +332,11 @@ impl<E: Environment> World<E> {
         self.agenda.plan(self.now + delay, Event::Environment(event));
     }
 
+    /// Puts back the event of the environment that is being handled, for a later time.
+    pub(super) fn postpone(&mut self, until: Instant, event: E::Event) {
+        self.agenda.postpone(until, Event::Environment(event));
+    }
+
     /// Advances the time. At equal times, messages come before ticks.
     pub fn run_until(&mut self, end: Instant) {
         for index in (0..self.hosts.len()).filter(|_| E::CHANGES_AGENTS) {
@@ -362,7 +367,13 @@ impl<E: Environment> World<E> {
     fn on_event(&mut self, event: Event<E::Event>) {
         match event {
             Event::Message(host, number, message) => {
-                if self.hosts[host.index()].run.number == number {
+                let Host { run, exit, .. } = &self.hosts[host.index()];
+                if run.number != number {
+                    return;
+                }
+                if exit.is_none() && self.now < run.frozen_until {
+                    self.agenda.postpone(run.frozen_until, Event::Message(host, number, message));
+                } else {
                     self.deliver(host, message);
                 }
             }

@@ -78,7 +78,7 @@ impl<E: Environment> World<E> {
             return;
         }
         if self.now < host.replica_frozen_until {
-            return self.agenda.plan(host.replica_frozen_until, Event::Replica(id, Due(number, job)));
+            return self.agenda.postpone(host.replica_frozen_until, Event::Replica(id, Due(number, job)));
         }
         let mut out = Vec::new();
         let input = match job {
