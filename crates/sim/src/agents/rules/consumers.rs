@@ -171,7 +171,10 @@ impl Memory {
                 && world.now <= self.listed_at + SPREAD
                 && host.history.may_have_bad_news(instance.0);
 
-            if is_wrong || lags || is_unobserved {
+            // The operator's word needs no contact with the cluster.
+            let is_removed = is_written && world.env.truth.has_removed(host.id, instance.0, world.now);
+
+            if is_wrong || lags || is_unobserved || is_removed {
                 self.unwritten.insert(*instance, world.now);
             }
         }
