@@ -30,8 +30,8 @@ use villein_rpc::response::LeaseRecord;
 /// The duties that this host offers, and those whose guard still ends.
 #[derive(Debug, Default)]
 pub(crate) struct Supervisor {
-    /// Whether the start of the agent is over. Until then, guards of an earlier agent are left alone.
-    has_begun: bool,
+    /// Whether this agent starts and ends guards. It leaves them alone until its start is over, and once it is restarting.
+    is_in_charge: bool,
     is_running: bool,
     /// Whether this agent has had voters. Until then only duties without a quorum get guards.
     has_voters: bool,
@@ -128,22 +128,23 @@ impl Duty {
 
 impl Supervisor {
     pub(super) fn begin(&mut self, cx: &mut Cx<'_>) {
-        (self.has_begun, self.is_running, self.has_voters) = (true, true, cx.voters.exist());
+        (self.is_in_charge, self.is_running, self.has_voters) = (true, true, cx.voters.exist());
         self.reload(cx);
     }
 
-    pub(super) fn has_begun(&self) -> bool {
-        self.has_begun
+    pub(super) fn is_in_charge(&self) -> bool {
+        self.is_in_charge
     }
 
-    /// Leaves all guards to the next agent.
+    /// Leaves all guards to the next agent, also one of the previous agent that connects only now.
     pub(super) fn leave(&mut self) {
+        self.is_in_charge = false;
         self.duties.clear();
     }
 
     /// Ends all guards: the agent is about to end.
     pub(super) fn stop(&mut self, cx: &mut Cx<'_>) {
-        (self.has_begun, self.is_running) = (true, false);
+        (self.is_in_charge, self.is_running) = (true, false);
         self.on_tick(false, cx);
     }
 
@@ -185,7 +186,7 @@ impl Supervisor {
 
     /// Starts and ends guards.
     pub(super) fn on_tick(&mut self, takes_work: bool, cx: &mut Cx<'_>) {
-        if !self.has_begun {
+        if !self.is_in_charge {
             return;
         }
         if self.token_retry.is_some_and(|at| at <= cx.clock.now) {
@@ -348,7 +349,7 @@ impl Supervisor {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let taken = self.taken();
         let waiting = self.duties.iter().filter(|duty| duty.may_start(self.is_open, &taken));
-        waiting.map(|duty| duty.next).chain(self.token_retry).min().filter(|_| self.has_begun)
+        waiting.map(|duty| duty.next).chain(self.token_retry).min().filter(|_| self.is_in_charge)
     }
 }
 

@@ -2,11 +2,14 @@
 
 use super::{Cause, Duties, Input, LeaseState, LockRequest};
 use crate::config::{Config, DutySpec};
+use crate::cx::request::Response;
 use crate::cx::testing::{CLIENT, TestCx, config};
 use crate::io::{Action, FileId};
 use crate::limits::WRITABLE_RETRY;
+use crate::model::shutdown::{Departure, Ending};
 use villein_core::time::Duration;
 use villein_rpc::request::{Ability, Lock, LockState};
+use villein_rpc::response::LeaseRecord;
 
 /// The feature on a host whose only voter is another one, which never answers.
 fn start() -> (Duties, TestCx) {
@@ -94,4 +97,25 @@ fn failed_update_of_the_guards_token_is_repeated_until_it_succeeds() {
         assert_eq!(updates(&test).len(), count, "{result:?}");
     }
     assert_eq!(test.printed().matches("cannot update rpc_auth").count(), 1);
+}
+
+#[test]
+fn guard_that_connects_to_a_departing_agent_is_ended_unless_that_restarts() {
+    for (spares_others, is_ended) in [(true, false), (false, true)] {
+        let duty = DutySpec { name: Some("job".into()), run: Some("true".into()), ..DutySpec::default() };
+        let mut test =
+            TestCx::new(Config { lease_voters: vec!["other".into()], duties: vec![duty], ..config() });
+        test.settings.process_env.run_files = "run/n".into();
+        let fingerprint = test.settings.dynamic.duties[0].fingerprint;
+        let guard = LockState { name: "job".into(), duty: fingerprint, ..LockState::default() };
+
+        let mut duties = Duties::new([1; 32]);
+        let departure = Departure { ending: Ending::Restart, spares_others };
+        for input in [Input::Start, Input::Depart(departure), Input::GuardState(CLIENT, guard), Input::Tick] {
+            duties.handle(input, &mut test.cx());
+        }
+
+        let is_quit = |response: &&Response| matches!(response, Response::Lease(LeaseRecord::Quit(_)));
+        assert_eq!(test.responses().iter().any(is_quit), is_ended, "{spares_others}");
+    }
 }

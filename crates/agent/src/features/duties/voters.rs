@@ -31,7 +31,7 @@ impl Duties {
 
     /// Starts the guards, once the agent runs and has voters, or a duty that needs none.
     pub(super) fn begin_guards(&mut self, cx: &mut Cx<'_>) {
-        let has_work = cx.voters.exist() || !self.supervisor.has_begun() && !self.elections.is_empty();
+        let has_work = cx.voters.exist() || !self.supervisor.is_in_charge() && !self.elections.is_empty();
         if has_work && self.shutdown.is_none() && self.awaits_voters {
             self.awaits_voters = !cx.voters.exist();
             self.supervisor.begin(cx);
