@@ -250,6 +250,11 @@ impl Run<'_> {
     fn check_status(&mut self) -> Result<(), Violation> {
         self.wait(RECOVERY, |world| !status::awaits_removal(world))?;
         self.ask_status()?;
+        if status::outages(&self.world).is_some() {
+            // A notifying host reuses the answers of its last survey, which may precede the recovery.
+            self.wait(STATUS_PAUSE, |_| false)?;
+            self.ask_status()?;
+        }
         self.conclude(Rule::OutagesAreCritical, status::outages(&self.world))
     }
 
