@@ -92,6 +92,7 @@ impl Verdict {
         let worlds = format!("{} world{plural} of {sizes} {unit}", count(self.worlds));
         match self.failures {
             0 => format!("every rule held in {worlds}"),
+            1 => format!("1 world broke a rule, among {worlds}"),
             failures => format!("{failures} worlds broke a rule, among {worlds}"),
         }
     }
@@ -116,6 +117,6 @@ mod tests {
         verdict.add(2000, false);
         assert_eq!(verdict.text("nodes"), "every rule held in 1 world of 2,000 nodes");
         verdict.add(3, true);
-        assert_eq!(verdict.text("hosts"), "1 worlds broke a rule, among 2 worlds of 3 to 2,000 hosts");
+        assert_eq!(verdict.text("hosts"), "1 world broke a rule, among 2 worlds of 3 to 2,000 hosts");
     }
 }

@@ -43,7 +43,7 @@ struct Trial<'a> {
 
 /// Runs so many worlds, and returns whether both rules held in each.
 pub(super) fn campaign(seed: &Seed, worlds: u64, selection: &Selection) -> bool {
-    episodes::campaign(seed, worlds, ("--bootstrap", REBUILD), selection, &run).print(std::iter::empty())
+    episodes::campaign(seed, worlds, ("--bootstrap", REBUILD), selection, &run, std::iter::empty())
 }
 
 pub(super) fn run(seed: &Seed, selection: &Selection) -> Outcome {

@@ -3,10 +3,11 @@
 //! Each episode has its own randomness, so a world can be shrunk to the episodes that its failure needs.
 
 use super::run::Coverage;
+use super::run_worlds;
 use super::site::SiteWorld;
 use super::usage::Usage;
-use super::{Tally, run_worlds};
 use crate::campaign::{FAILURES_SHRUNK, shrink};
+use crate::say;
 use crate::seed::Seed;
 use villein_core::rng::Rng;
 
@@ -52,15 +53,22 @@ impl Outcome {
     }
 }
 
-/// Runs so many worlds with at most so many episodes. `flags` select their kind on the command line.
+/// Runs so many worlds with at most so many episodes, and returns whether every rule has held and all that is `expected` has
+/// come up. `flags` select their kind on the command line.
 pub(super) fn campaign(
     seed: &Seed,
     worlds: u64,
     (flags, episodes): (&str, usize),
     selection: &Selection,
     trial: &Trial<'_>,
-) -> Tally {
-    run_worlds(seed, worlds, |seed, tally| {
+    expected: impl Iterator<Item = String>,
+) -> bool {
+    if let Some(number) = selection.only.iter().flatten().find(|number| **number > episodes) {
+        say::line(format_args!("no world has an episode {number}: correct --only"));
+        return false;
+    }
+
+    let tally = run_worlds(seed, worlds, |seed, tally| {
         let Outcome { violation, hosts, coverage, inputs, .. } = trial(&seed, selection);
         let failures =
             tally.lock().expect("no worker panics").add(hosts, violation.is_some(), &coverage, inputs);
@@ -81,5 +89,6 @@ pub(super) fn campaign(
             "{rule}: {what}\n    cargo xtask sim agents {flags} --seeds 1 --seed '{seed}' --only {} --trace",
             super::numbers(kept)
         ))
-    })
+    });
+    tally.print(expected)
 }

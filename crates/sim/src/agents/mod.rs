@@ -57,7 +57,7 @@ pub struct Options {
     /// Comma-separated kinds of operations to omit
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_enum)]
     omit: Vec<Kind>,
-    /// Run only the operations or episodes with these numbers, as printed in a failure report
+    /// Run only the operations or episodes with these numbers, as in a failure report, a trace or a plan
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     only: Option<Vec<usize>>,
     /// Run `villein init` in each world, instead of a fifth of them
@@ -159,6 +159,26 @@ impl Options {
         flags.into_iter().flatten().collect()
     }
 
+    /// Checks that a narrowed plan has each chosen operation. A mistyped number would otherwise look like a fix.
+    fn check_numbers(&self, plan: &Plan) -> Result<(), String> {
+        let is_absent =
+            |number: &&usize| **number > 0 && plan.steps.iter().all(|step| step.number != **number);
+        match self.only.iter().flatten().find(is_absent) {
+            Some(number) => Err(format!("has no operation {number}: correct --only")),
+            None => Ok(()),
+        }
+    }
+
+    /// What the summary must add about the rules that were asked for, so that a pass claims no more than it has shown.
+    fn caveats(&self, coverage: &Coverage) -> Vec<String> {
+        let mut lines: Vec<String> =
+            self.rule.iter().map(|rule| format!("only {rule:?} was checked")).collect();
+        let is_named = |rule: &Rule| [self.aim, self.rule].contains(&Some(*rule));
+        let unused = Rule::counted().filter(is_named).filter(|rule| !coverage.contains_key(&rule.counter()));
+        lines.extend(unused.map(|rule| format!("{rule:?} applied in no world")));
+        lines
+    }
+
     /// The plan without the operations and rules that are not wanted.
     fn narrow(&self, mut plan: Plan) -> Plan {
         if let Some(store) = self.store {
@@ -221,6 +241,13 @@ fn find(seed: &Seed, fault: Fault, rule: Rule) -> bool {
 
 /// Runs so many worlds, and returns whether every rule held in each.
 fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool {
+    if worlds == 1
+        && let Err(why) = options.check_numbers(&options.draw(seed.clone()))
+    {
+        say::line(format_args!("the world {seed} {why}"));
+        return false;
+    }
+
     let tally = run_worlds(seed, worlds, |seed, tally| {
         let mut plan = options.draw(seed);
         let Outcome { violation, coverage, inputs, .. } = run::run(&plan, is_traced);
@@ -251,7 +278,9 @@ fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> boo
         && options.only.is_none()
         && options.flags().is_empty();
     if !is_full {
-        return tally.print(std::iter::empty());
+        let has_passed = tally.print(std::iter::empty());
+        options.caveats(&tally.coverage).iter().for_each(say::line);
+        return has_passed;
     }
 
     // An aimed rule may still be missing from a few hundred worlds.

@@ -3,6 +3,7 @@
 //! Invariant: a run passes only if it has checked at least one plan.
 
 use super::plan::Plan;
+use super::run::{Coverage, Outcome};
 use super::{Options, run};
 use crate::campaign::Verdict;
 use crate::say;
@@ -13,17 +14,16 @@ use villein_sorted::internal::StableSort;
 /// Runs the plan in a file, or all plans in a directory, and returns whether every rule held.
 pub(super) fn check(path: &Path, options: &Options, is_traced: bool) -> bool {
     let unreadable = |path: &Path, error: io::Error| format!("cannot read {}: {error}", path.display());
-    let mut verdict = Verdict::default();
+    let (mut verdict, mut coverage) = (Verdict::default(), Coverage::default());
     let failure = |file: &PathBuf| match read(file) {
         Ok(plan) => {
             let plan = options.narrow(plan);
-            let is_absent =
-                |number: &&usize| **number > 0 && plan.steps.iter().all(|step| step.number != **number);
-            if let Some(number) = options.only.iter().flatten().find(is_absent) {
-                return Some(format!("{} has no operation {number}: correct --only", file.display()));
+            if let Err(why) = options.check_numbers(&plan) {
+                return Some(format!("{} {why}", file.display()));
             }
 
-            let violation = run::run(&plan, is_traced).violation;
+            let Outcome { violation, coverage: covered, .. } = run::run(&plan, is_traced);
+            coverage.extend(covered);
             verdict.add(plan.roles.len(), violation.is_some());
             Some(format!("{}: {}", file.display(), violation?))
         }
@@ -34,6 +34,9 @@ pub(super) fn check(path: &Path, options: &Options, is_traced: bool) -> bool {
         Err(error) => vec![unreadable(path, error)],
     };
     say::line(if failures.is_empty() { verdict.text("hosts") } else { failures.join("\n") });
+    if failures.is_empty() {
+        options.caveats(&coverage).iter().for_each(say::line);
+    }
     failures.is_empty()
 }
 

@@ -58,3 +58,22 @@ fn each_option_of_a_scenario_changes_its_result() {
     }
     assert!(result("swarm --seeds=2 --hosts=5").ends_with("every rule held in 2 worlds of 5 nodes"));
 }
+
+#[test]
+fn number_that_selects_nothing_is_refused() {
+    for kind in [None, Some("--operator"), Some("--elections"), Some("--bootstrap")] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_villein-sim"));
+        let output = command.args(["agents", "--seeds=1", "--only=999"]).args(kind).output();
+        let output = output.expect("it can be started");
+        assert_eq!(output.status.code(), Some(1), "{kind:?}");
+        assert!(output.stdout.ends_with(b" 999: correct --only\n"), "{kind:?}: {output:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn pass_says_that_the_chosen_rule_never_applied() {
+    let printed = result("agents --seeds=1 --only=0 --ending=brief --rule=ReloadIsTrue");
+    let caveats = "only ReloadIsTrue was checked\nReloadIsTrue applied in no world";
+    assert!(printed.ends_with(caveats), "{printed}");
+}

@@ -73,13 +73,11 @@ struct Trial<'a> {
 
 /// Runs so many worlds, and returns whether every rule held in each.
 pub(super) fn campaign(seed: &Seed, worlds: u64, selection: &Selection) -> bool {
-    let tally = super::episodes::campaign(seed, worlds, ("--elections", EPISODES), selection, &run);
-
     let episodes = Episode::ALL.into_iter().map(Episode::counter);
     let situations = serving::COUNTERS.into_iter().chain(last_host::COUNTERS).map(str::to_owned);
-    tally.print(
-        episodes.chain(situations).chain(configuration::counters()).filter(|_| worlds >= FULL_CAMPAIGN),
-    )
+    let expected =
+        episodes.chain(situations).chain(configuration::counters()).filter(|_| worlds >= FULL_CAMPAIGN);
+    super::episodes::campaign(seed, worlds, ("--elections", EPISODES), selection, &run, expected)
 }
 
 pub(super) fn run(seed: &Seed, selection: &Selection) -> Outcome {

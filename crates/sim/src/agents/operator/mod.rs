@@ -92,13 +92,10 @@ pub(super) fn campaign(seed: &Seed, worlds: u64, focus: Option<Procedure>, selec
     let flag = value.map(|value| format!(" --procedure={}", value.get_name())).unwrap_or_default();
     let flags = format!("--operator{flag}");
     let trial = |seed: &Seed, selection: &Selection| run(seed, focus, None, selection);
-    let tally = episodes::campaign(seed, worlds, (&flags, PROCEDURES), selection, &trial);
     let procedures = Procedure::value_variants().iter().map(|procedure| procedure.counter());
-    tally.print(
-        procedures
-            .chain(commands::RESULTS.into_iter().chain(expulsion::RESULTS).map(str::to_owned))
-            .filter(|_| worlds >= FULL_CAMPAIGN),
-    )
+    let results = commands::RESULTS.into_iter().chain(expulsion::RESULTS).map(str::to_owned);
+    let expected = procedures.chain(results).filter(|_| worlds >= FULL_CAMPAIGN);
+    episodes::campaign(seed, worlds, (&flags, PROCEDURES), selection, &trial, expected)
 }
 
 pub(super) fn run(

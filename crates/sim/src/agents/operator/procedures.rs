@@ -17,6 +17,7 @@ pub(in crate::agents) enum Procedure {
     RollingReboot,
     RebootWithoutDrain,
     RestartAgents,
+    /// Every agent gets SIGHUP, with a changed setting
     Reload,
     Add,
     AddClone,
