@@ -143,6 +143,8 @@ remedies! {
     mysql_ban() = "use a check that logs in, such as a ping by mysqladmin, and then run FLUSH HOSTS on the server: 'mysqladmin flush-hosts'";
     listens_elsewhere() = "make the service listen on the address of this host or on all addresses ('ss -lntup' shows where it does), or change 'advertise'";
     tags_too_long(how) = "{how}; 'villein validate /etc/villein' checks the size";
+    failing_job_check() = "if 'villein status' shows the job as overdue, start there; otherwise run the job's check on that host by hand";
+    locked_job(host) = "all hosts skip the job while its lock is held; on {host}, see with 'ps -ef --forest' and 'journalctl -u villein' whether that run hangs, and end it if it does";
     overdue_job() = "look for its lock in 'journalctl -u villein' on its hosts, which shows each run and its exit status; then run its line of the crontab by hand";
     all_drained() = "run 'villein drain -off' on one of its hosts; add -service if only the service was drained";
     no_healthy_instance(service) = "'villein services {service}' shows why each instance is out of service";

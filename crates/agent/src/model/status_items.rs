@@ -22,7 +22,9 @@ pub mod title {
     pub(crate) const SERVICE_CHECKS: &str = "Service checks";
     pub(crate) const FILES: &str = "Files";
     pub(crate) const DUTIES: &str = "Duties";
-    pub(crate) const SITES: &str = "Sites";
+    /// The sites that answer.
+    pub const SITES: &str = "Sites";
+    pub(crate) const JOBS: &str = "Jobs";
     pub(crate) const JOB_CHECKS: &str = "Job checks";
 }
 

@@ -151,6 +151,21 @@ pub(super) fn results(view: View<'_>, cx: &Cx<'_>) -> Vec<SiteResult> {
     all
 }
 
+/// The results of all hosts, each with the host that has sent the request.
+pub(crate) fn observations(
+    gathered: Option<&Gathered>,
+    view: View<'_>,
+    cx: &Cx<'_>,
+) -> Vec<(Text, SiteResult)> {
+    let mut all = Vec::new();
+    for (observer, report) in gathered.into_iter().flat_map(|gathered| &gathered.reports) {
+        let reported = report.iter().flat_map(|report| &report.details).filter_map(SiteResult::decode);
+        all.extend(reported.map(|result| (observer.clone(), result)));
+    }
+    all.extend(results(view, cx).into_iter().map(|result| (cx.node.name().into(), result)));
+    all
+}
+
 /// The details that are kept of another host's report.
 pub(crate) fn kept(report: &HostReport) -> Vec<(String, String, String)> {
     let results = report.details.iter().filter(|detail| SiteResult::decode(detail).is_some());
@@ -159,11 +174,8 @@ pub(crate) fn kept(report: &HostReport) -> Vec<(String, String, String)> {
 
 impl Results {
     pub(crate) fn new(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Results {
-        let reports = gathered.into_iter().flat_map(|gathered| gathered.reports.values().flatten());
-        let reported = reports.flat_map(|report| &report.details).filter_map(SiteResult::decode);
-
         let mut all = SortedMap::new();
-        for SiteResult { request, is_up } in reported.chain(results(view, cx)) {
+        for (_, SiteResult { request, is_up }) in observations(gathered, view, cx) {
             *all.entry(request).or_insert(true) &= is_up;
         }
         Results(all)

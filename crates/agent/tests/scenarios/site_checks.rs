@@ -1,10 +1,12 @@
 //! Two hosts request a site, at its address and on the two hosts of its duty.
 
 use crate::lab::cluster::Cluster;
-use crate::voters::{CLIENT, assert_has, cluster, codes, kill, problems, seconds};
+use crate::voters::{CLIENT, ask_on, assert_has, cluster, codes, kill, problems, seconds};
 use serde_json::json;
 use villein_rpc::Request;
-use villein_rpc::request::Drain;
+use villein_rpc::internal::AnyRequest;
+use villein_rpc::internal::problems::{HostHealth, Status};
+use villein_rpc::request::{Drain, StatusOf};
 
 const FLOATING: &str = "192.0.2.100";
 /// The address and the place of the load balancer `n4`.
@@ -34,6 +36,53 @@ fn refuse(cluster: &mut Cluster, hosts: &[&str], time: u64) -> String {
 fn messages(cluster: &Cluster) -> Vec<&String> {
     let all = (0..2).flat_map(|at| &cluster.hosts[at].alerts).map(|(_, input)| input);
     all.filter(|input| input.contains("site-down")).collect()
+}
+
+/// The only site in the status of this agent, as `HEALTH; DUTIES; HOSTS; OBSERVERS`.
+fn results(cluster: &mut Cluster, at: usize) -> String {
+    let status: Status =
+        ask_on(cluster, (at, CLIENT), &AnyRequest::Status(StatusOf::default())).expect("all may ask");
+    let [site] = &status.sites[..] else { panic!("not one site: {:?}", status.sites) };
+    let hosts = |all: &[HostHealth]| {
+        all.iter().map(|one| format!("{} {}", one.node, one.health)).collect::<Vec<_>>().join(", ")
+    };
+    let duties: Vec<String> = site.duties.iter().map(ToString::to_string).collect();
+    format!("{}; {}; {}; {}", site.health, duties.join(", "), hosts(&site.hosts), hosts(&site.observers))
+}
+
+#[test]
+fn status_has_the_result_on_each_load_balancer_and_of_each_observer() {
+    let cluster = &mut site("vip");
+    refuse(cluster, &[STANDBY.0], 20);
+    for at in [0, 2] {
+        assert_eq!(results(cluster, at), "healthy; vip; n3 healthy, n4 unhealthy; n1 healthy, n2 healthy");
+    }
+
+    cluster.local_client(STANDBY.1, CLIENT + 1);
+    cluster.request(STANDBY.1, CLIENT + 1, 1, &Request::Drain(Drain::default()));
+    refuse(cluster, &[FLOATING], 20);
+    assert_eq!(results(cluster, 2), "unhealthy; vip; n3 healthy, n4 unknown; n1 unhealthy, n2 unhealthy");
+
+    refuse(cluster, &[], 20);
+    cluster.hosts[1].ports.insert(80, "HTTP/1.1 503 Service Unavailable");
+    cluster.pass(seconds(20));
+    assert_eq!(results(cluster, 2), "unhealthy; vip; n3 unhealthy, n4 unknown; n1 healthy, n2 unhealthy");
+}
+
+#[test]
+fn agent_without_the_check_infers_the_duty_from_its_hosts() {
+    let duty = |name| json!({"name": name, "run": "job", "quorum": false});
+    let check = json!({"name": "www", "check": format!("http://{FLOATING}/"), "duty": "vip"});
+    let cluster = &mut cluster(&[
+        json!({"site_checks": [check], "duties": [duty("everywhere")]}),
+        json!({"duties": [duty("everywhere"), duty("twin"), duty("vip"), duty("alone")]}),
+        json!({"duties": [duty("everywhere"), duty("twin"), duty("vip")]}),
+    ]);
+    cluster.hosts[0].ports.insert(80, "HTTP/1.1 200 OK");
+    cluster.pass(seconds(20));
+
+    assert_eq!(results(cluster, 0), "healthy; vip; n2 healthy, n3 healthy; n1 healthy");
+    assert_eq!(results(cluster, 1), "healthy; twin, vip; n2 healthy, n3 healthy; n1 healthy");
 }
 
 #[test]

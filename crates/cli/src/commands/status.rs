@@ -1,5 +1,6 @@
 //! `status`: shows the health of the cluster or of one member.
 
+mod sites;
 mod summary;
 
 use std::io::Write;
@@ -87,9 +88,12 @@ fn text(status: &Status, is_member: bool, terminal: Terminal) -> String {
     if is_member {
         return status.lists.iter().fold(text, |text, list| text + &block(list, status, terminal));
     }
-    // Recent changes appear only in the web UI and in the view of one member.
-    let lists = status.lists.iter().filter(|list| list.title != title::CHANGES);
-    lists
+    // Sites come first, because they are what users see. Recent changes appear only in the web UI and in the view of one member.
+    let others =
+        status.lists.iter().filter(|list| list.title != title::SITES && list.title != title::CHANGES);
+    sites::list(status)
+        .iter()
+        .chain(others)
         .enumerate()
         .fold(text, |text, (number, list)| text + if number == 0 { "\n" } else { "" } + &line(list, status))
 }
@@ -198,6 +202,16 @@ Services: 1 down, 38 partly healthy, 1 healthy (349/400 instances)
           worst: name39 0/10, name30 6/10, name1 9/10, name2 9/10, name3 9/10 and 34 more
 ";
         assert_eq!(shown(40, outage), expected);
+    }
+
+    #[test]
+    fn sites_of_an_older_agent_come_first() {
+        let lists = vec![list(title::SERVICES, 1, |_| "1/1 healthy"), list(title::SITES, 1, |_| "answers")];
+        let status = Status { headline: "Fine.".into(), lists, ..Status::default() };
+        assert_eq!(
+            text(&status, false, Terminal::PLAIN),
+            "Fine.\n\nSites: name0 answers\nServices: name0 1/1 healthy\n"
+        );
     }
 
     #[test]

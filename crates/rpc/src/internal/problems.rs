@@ -11,6 +11,16 @@ use crate::text::Text;
 /// In the reply to `audit`, the code for a host that could not be examined, or only in part.
 pub const NOT_EXAMINED: &str = "not-examined";
 
+/// The values of `health` in a [`SiteStatus`] and its hosts.
+pub mod site_health {
+    /// The requests pass.
+    pub const HEALTHY: &str = "healthy";
+    /// They fail, always or intermittently.
+    pub const UNHEALTHY: &str = "unhealthy";
+    /// There is no result.
+    pub const UNKNOWN: &str = "unknown";
+}
+
 records! {
     derive(Debug, Eq);
 
@@ -32,6 +42,42 @@ records! {
         pub time: i64 = "Time",
         /// See [`response::Status::offset`].
         pub offset: i32 = "Offset",
+        /// Since 0.9: the sites that hosts check, the failing ones first.
+        pub sites: Vec<SiteStatus> = "Sites" unless Vec::<SiteStatus>::new(),
+        /// Since 0.9: the scheduled jobs, the overdue ones first.
+        pub jobs: Vec<JobStatus> = "Jobs" unless Vec::<JobStatus>::new(),
+    }
+
+    /// The results of the checks of one site.
+    pub struct SiteStatus {
+        /// The name of its check.
+        pub name: Text = "Name",
+        /// Its [`site_health`] at its address. One observer that fails makes it unhealthy.
+        pub health: Text = "Health",
+        /// The duty that its check names. An agent that lacks the check lists the duties that fit its hosts best.
+        pub duties: Vec<Text> = "Duties",
+        /// Its result on each host of its duty.
+        pub hosts: Vec<HostHealth> = "Hosts",
+        /// The result that each host with the check gets at its address.
+        pub observers: Vec<HostHealth> = "Observers",
+    }
+
+    /// A scheduled job.
+    pub struct JobStatus {
+        /// The name of the service that watches it.
+        pub name: Text = "Name",
+        /// `healthy`, `overdue` or `unknown`.
+        pub health: Text = "Health",
+        /// The health of each instance of that service.
+        pub hosts: Vec<HostHealth> = "Hosts",
+    }
+
+    /// The result of a check that concerns one host.
+    pub struct HostHealth {
+        /// The name of the host.
+        pub node: Text = "Node",
+        /// A [`site_health`], or for a job the health of an instance.
+        pub health: Text = "Health",
     }
 
     /// [`response::StatusFault`], with its code.
@@ -102,7 +148,7 @@ impl From<response::Status> for Status {
     fn from(released: response::Status) -> Status {
         let response::Status { verdict, headline, alive, hosts, faults, lists, time, offset } = released;
         let faults = faults.into_iter().map(StatusFault::from).collect();
-        Status { verdict, headline, alive, hosts, faults, lists, time, offset }
+        Status { verdict, headline, alive, hosts, faults, lists, time, offset, ..Status::default() }
     }
 }
 

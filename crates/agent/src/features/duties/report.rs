@@ -195,6 +195,15 @@ impl<'a> Report<'a> {
         self.0.offers.table.listed_hosts(duty)
     }
 
+    /// The duties that the list of any host offers.
+    pub(crate) fn offered(self) -> impl Iterator<Item = &'a Text> {
+        self.0.offers.table.listed_duties()
+    }
+
+    pub(crate) fn is_offered_by(self, duty: &Text, host: &Text) -> bool {
+        self.0.offers.table.is_listed(duty, host)
+    }
+
     /// A number that grows whenever the addresses of a duty may have changed.
     pub(crate) fn address_changes(self) -> u64 {
         self.0.offers.table.list_changes

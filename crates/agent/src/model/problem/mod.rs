@@ -227,6 +227,12 @@ impl Problem {
         self.foreign.as_ref().map_or(self.row().kind, |foreign| &foreign.kind)
     }
 
+    /// Whether it is about a service, a job, a site, a duty or the voters as a whole. The host that has found it is not named.
+    pub(crate) fn is_of_cluster(&self) -> bool {
+        // A job has the kind of a failing instance, which is released.
+        kind::OF_CLUSTER.contains(&self.kind()) || self.code == Code::JobOverdue
+    }
+
     /// The label of the file, check or duty; empty for the host itself.
     pub(crate) fn subject(&self) -> String {
         self.row().subject.label(&self.name)
@@ -295,6 +301,7 @@ impl Problem {
         let text = self.text();
         match self.kind() {
             _ if subject.is_empty() => text,
+            _ if self.code == Code::JobOverdue => format!("job {subject} {text}"),
             kind::NO_HOLDER | kind::STANDBY | kind::MOVES => format!("duty {subject} has {text}"),
             kind::UNAVAILABLE => format!("service {subject} has {text}"),
             kind::STUCK => format!("{subject} is {text}"),

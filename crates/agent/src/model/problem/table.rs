@@ -189,14 +189,14 @@ problems! {
         ServiceMissing = "service-missing": Critical, UNAVAILABLE, Service, [unknown_service],
             scope: Cluster, maintenance: OfInstances, repair: Repair::ServiceAvailable;
         /// A [scheduled job](../guides/cron-jobs.md#report-a-job-that-has-failed-or-not-run) has failed or not run: its check passes on no host.
-        JobOverdue = "job-overdue": Warning, SERVICE, Service, [overdue_job],
+        JobOverdue = "job-overdue": Warning, SERVICE, Service, [overdue_job, locked_job],
             scope: Cluster, causes: NO_KEYS.split_at(4).0, maintenance: OfVoters, repair: Repair::JobSucceeded, has_own_alert: true;
         /// Hosts spell the name of one service with different capitals.
         ServiceSpellings = "service-spellings": Info, SETTINGS, Instance, [spellings];
         /// The services of a host do not fit into its tags.
         ServicesNotAdvertised = "services-not-advertised": Critical, SETTINGS, Part("services"), [tags_too_long];
         /// The check of an instance fails, so the instance gets no traffic.
-        InstanceFailing = "instance-failing": Warning, SERVICE, Instance, [failing_service, held_container, path_as_service_check],
+        InstanceFailing = "instance-failing": Warning, SERVICE, Instance, [failing_service, failing_job_check, held_container, path_as_service_check],
             repair: Repair::InstanceHealthy;
         /// The check of an instance keeps failing and recovering.
         InstanceFlapping = "instance-flapping": Warning, SERVICE, Instance, [flapping_check], repair: Repair::InstanceHealthy;

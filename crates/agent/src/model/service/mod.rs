@@ -10,6 +10,7 @@ pub(crate) mod counts;
 pub(crate) mod endpoint;
 mod health;
 mod instance;
+pub mod job;
 mod name;
 pub(crate) mod provider;
 pub(crate) mod retirement;

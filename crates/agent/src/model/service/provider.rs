@@ -4,7 +4,7 @@
 //! all others. Invariant: an instance that is in both appears once, as the catalog has it.
 
 use super::endpoint::{self, Endpoint};
-use super::{Health, Instance, SERVICES, ServiceName, State, twin};
+use super::{Health, Instance, SERVICES, ServiceName, State, job, twin};
 use crate::model::marker::Marker;
 use crate::model::traefik;
 use std::sync::Arc;
@@ -22,8 +22,9 @@ pub struct Provider {
     list: Option<Arc<List>>,
     /// Whether all entries are valid, as they are unless the host is faulty. Then no reader validates them again.
     is_valid: bool,
-    /// Whether an entry has Traefik's labels, and whether one is drained. `status` then skips the entries of most hosts.
+    /// Whether an entry has Traefik's labels, has the tag of a job, or is drained. `status` then skips the entries of most hosts.
     pub(crate) has_routes: bool,
+    pub(super) has_job_tag: bool,
     pub(crate) has_drained: bool,
 }
 
@@ -43,9 +44,11 @@ impl Provider {
     ) -> Provider {
         let all = || tagged.iter().chain(list.iter().flat_map(|list| list.instances()));
         let has_routes = all().any(|entry| entry.definition.has_tag(traefik::ENABLE.as_bytes()));
+        let has_job_tag = all().any(|entry| entry.definition.has_tag(job::TAG));
         let has_drained = all().any(|entry| State::of_sign(entry.state) == State::Drained);
 
-        let host = Provider { member, health, tagged, list, is_valid: false, has_routes, has_drained };
+        let host =
+            Provider { member, health, tagged, list, is_valid: false, has_routes, has_job_tag, has_drained };
         let is_valid = host.entries().count() == host.len();
         Provider { is_valid, ..host }
     }

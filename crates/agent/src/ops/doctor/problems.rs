@@ -66,7 +66,7 @@ impl Diagnosis {
     /// A problem from `status` that these hosts share.
     pub(super) fn of_status(hosts: &[Text], problem: &Problem) -> Diagnosis {
         let what = match &hosts[1..] {
-            _ if kind::OF_CLUSTER.contains(&problem.kind()) => {
+            _ if problem.is_of_cluster() => {
                 format!("{CLUSTER_PREFIX}{}", problem.sentence())
             }
             [] => problem.sentence(),

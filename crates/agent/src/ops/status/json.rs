@@ -4,7 +4,7 @@ use crate::model::problem::Severity;
 use crate::text::gojson::text;
 use crate::text::time::time;
 use serde_json::{Map, Value, json};
-use villein_rpc::internal::problems::{Status, StatusFault};
+use villein_rpc::internal::problems::{HostHealth, JobStatus, SiteStatus, Status, StatusFault};
 use villein_rpc::response::StatusItem;
 
 /// One line of JSON. The key of each list is its title in lower case, with `_` for spaces.
@@ -13,7 +13,7 @@ pub fn json(status: &Status) -> String {
     let lists = status.lists.iter().map(|list| {
         (list.title.to_string().to_lowercase().replace(' ', "_"), list.items.iter().map(item).collect())
     });
-    let all = json!({
+    let mut all = json!({
         "verdict": text(&status.verdict),
         "headline": text(&status.headline),
         "time": time(status.time),
@@ -22,6 +22,12 @@ pub fn json(status: &Status) -> String {
         "faults": problems_json(&status.faults),
         "lists": lists.collect::<Map<String, Value>>(),
     });
+    if !status.sites.is_empty() {
+        all["sites"] = status.sites.iter().map(site).collect();
+    }
+    if !status.jobs.is_empty() {
+        all["jobs"] = status.jobs.iter().map(job).collect();
+    }
     format!("{all}\n")
 }
 
@@ -58,4 +64,22 @@ fn fault(fault: &StatusFault, all: &[StatusFault]) -> Value {
         entry["explanation"] = text(&fault.explanation);
     }
     entry
+}
+
+fn site(site: &SiteStatus) -> Value {
+    json!({
+        "name": text(&site.name),
+        "health": text(&site.health),
+        "duties": site.duties.iter().map(|duty| text(duty)).collect::<Value>(),
+        "hosts": hosts(&site.hosts),
+        "observers": hosts(&site.observers),
+    })
+}
+
+fn job(job: &JobStatus) -> Value {
+    json!({"name": text(&job.name), "health": text(&job.health), "hosts": hosts(&job.hosts)})
+}
+
+fn hosts(all: &[HostHealth]) -> Value {
+    all.iter().map(|one| json!({"host": text(&one.node), "health": text(&one.health)})).collect()
 }

@@ -22,7 +22,7 @@ pub(super) struct Line {
 
 impl Line {
     pub(super) fn new(hosts: Vec<Text>, problem: Problem) -> Line {
-        let is_of_cluster = kind::OF_CLUSTER.contains(&problem.kind());
+        let is_of_cluster = problem.is_of_cluster();
         let label = problem.subject();
         let text = problem.text();
         let (subject, text) = match &hosts[..] {

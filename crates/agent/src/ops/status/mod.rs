@@ -7,10 +7,12 @@
 //! changes; what this agent sees itself is always current.
 
 mod decoder;
+mod jobs;
 mod json;
 mod lines;
 mod member;
 mod overview;
+mod sites;
 
 pub use self::json::{json, problems_json, severity_name};
 pub use self::lines::with_codes;

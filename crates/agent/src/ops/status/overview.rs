@@ -1,6 +1,7 @@
 //! The cluster's status on one screen: a headline, one line per problem, and further lists.
 
 use super::lines::{self, Line};
+use super::{jobs, sites};
 use crate::cx::Cx;
 use crate::features::duties::LeaseState;
 use crate::limits::{HISTORY_SHOWN, HISTORY_TOGETHER};
@@ -16,7 +17,8 @@ use crate::problems::causes::explanation::Explainer;
 use crate::problems::cluster::services::{Service, Services};
 use crate::problems::reports::gathered::{self, Gathered};
 use crate::problems::reports::{drain_reasons, own};
-use crate::problems::{duties, sites, store};
+use crate::problems::sites::Results;
+use crate::problems::{duties, store};
 use crate::records::View;
 use crate::records::history::{Change, History};
 use crate::records::notifiers::Candidates;
@@ -70,11 +72,6 @@ pub(super) fn of_cluster(
     };
 
     let changes = changes(history, view, cx);
-    let mut last: Vec<StatusItem> = changes.iter().take(LAST).cloned().collect();
-    last.extend(
-        history.event.iter().map(|(at, name)| timed(cx.clock.now.since(*at), "event", name.to_string(), cx)),
-    );
-    last.stable_sort_by_key(|item| -item.at);
 
     let mut tagged: SortedMap<Text, Member> =
         out_of_service::members(cx.node).map(|member| (member.name.clone(), member)).collect();
@@ -87,10 +84,12 @@ pub(super) fn of_cluster(
         }
     }
 
+    let jobs = jobs::all(cx);
     let lists = [
         (title::OUT_OF_SERVICE, out),
         (title::SERVICES, services.0.iter().map(service_item).collect()),
-        (title::SITES, sites::Results::new(gathered, view, cx).items()),
+        (title::SITES, Results::new(gathered, view, cx).items()),
+        (title::JOBS, jobs.iter().map(jobs::line).collect()),
         (title::DUTIES, gathered.map_or_else(|| held_here(view, cx), held)),
         ("Voters", Vec::from_iter(store::summary(gathered, view, cx))),
         ("Store", Vec::from_iter(gathered.and_then(store::last_commit))),
@@ -98,10 +97,26 @@ pub(super) fn of_cluster(
         ("Not asked", gathered.map(|gathered| not_asked(&hosts, gathered, cx)).unwrap_or_default()),
         ("Releases", gathered.map(|gathered| releases(gathered, cx)).unwrap_or_default()),
         (title::NOTES, notes),
-        ("Last", last),
+        ("Last", last(&changes, history, cx)),
         (title::CHANGES, changes),
     ];
-    Status { alive: alive as u64, hosts: total as u64, ..status(verdict, &headline, faults, lists, cx) }
+    Status {
+        alive: alive as u64,
+        hosts: total as u64,
+        sites: sites::all(gathered, view, cx),
+        jobs: jobs.iter().map(jobs::record).collect(),
+        ..status(verdict, &headline, faults, lists, cx)
+    }
+}
+
+/// The latest changes and the last event, the newest first.
+fn last(changes: &[StatusItem], history: &History, cx: &Cx<'_>) -> Vec<StatusItem> {
+    let mut last: Vec<StatusItem> = changes.iter().take(LAST).cloned().collect();
+    last.extend(
+        history.event.iter().map(|(at, name)| timed(cx.clock.now.since(*at), "event", name.to_string(), cx)),
+    );
+    last.stable_sort_by_key(|item| -item.at);
+    last
 }
 
 /// The lines of the critical problems and warnings, and the notes.

@@ -155,7 +155,7 @@ fn end_of_instance(host: &Text, label: &str, cx: &Cx<'_>) -> Option<End> {
     match cx.services.all_on(host).find(|one| one.label() == label) {
         Some(one) if one.state() == State::Unknown => None,
         // While its job is overdue, that problem stands for this one.
-        Some(one) if one.health == Health::Unhealthy && jobs::watches_job(one) => None,
+        Some(one) if one.health == Health::Unhealthy && one.watches_job() => None,
         Some(one) => Some(repaired_if(one.state() == State::Well && one.health != Health::Drained)),
         None => Some(End::Unobservable),
     }

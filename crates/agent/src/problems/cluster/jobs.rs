@@ -1,7 +1,7 @@
 //! Turns the checks of a scheduled job into one problem.
 //!
-//! A job is watched by a service without a port that has the tag `job` among its own. All its instances test the same fact, so one
-//! that passes proves that the job has run. Invariant: an instance that keeps failing while another passes stays a problem.
+//! One instance that passes proves that the [job](crate::model::service::job) has run.
+//! Invariant: an instance that keeps failing while another passes stays a problem.
 
 use crate::cx::Cx;
 use crate::limits::{JOB_CHECK_EVERY, JOB_DISAGREEMENT, REPORT_PROBLEMS};
@@ -13,12 +13,12 @@ use crate::model::service::{Health, Instance, ServiceName};
 use crate::problems::reports::gathered::Gathered;
 use crate::records::View;
 use crate::records::history::InstanceChanges;
+use crate::text::escape;
 use villein_core::internal::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_rpc::response::Holder;
 use villein_sorted::internal::SortedMap;
-
-const JOB_TAG: &[u8] = b"job";
 
 /// What the hosts of one job have in common.
 struct Job {
@@ -82,7 +82,7 @@ pub(super) fn merge(problems: &mut Vec<Placed>, gathered: Option<&Gathered>, vie
             return true;
         }
         let mut instances = cx.services.all_on(host);
-        let Some(instance) = instances.find(|one| watches_job(*one) && one.label() == problem.name) else {
+        let Some(instance) = instances.find(|one| one.watches_job() && one.label() == problem.name) else {
             return true;
         };
         // The check of a frequent job flaps whenever a few runs are late.
@@ -99,9 +99,31 @@ pub(super) fn merge(problems: &mut Vec<Placed>, gathered: Option<&Gathered>, vie
     });
 
     for (ServiceName(name), _) in failing.iter().filter(|(_, job)| job.passes_for.is_none()) {
-        let problem = Problem::new(Code::JobOverdue, "has not succeeded in time", remedy::overdue_job());
-        problems.push((cx.node.name().into(), problem.of(name)));
+        problems.push((cx.node.name().into(), overdue(name, gathered, cx)));
     }
+}
+
+fn overdue(job: &str, gathered: Option<&Gathered>, cx: &Cx<'_>) -> Problem {
+    let problem = |remedy| Problem::new(Code::JobOverdue, "has not succeeded in time", remedy).of(job);
+    // The last reports of a partitioned agent may be hours old.
+    let gathered = gathered.filter(|_| cx.stale.is_none());
+    let Some((gathered, holder)) =
+        gathered.and_then(|gathered| Some((gathered, lock_holder(job, gathered)?)))
+    else {
+        return problem(remedy::overdue_job());
+    };
+
+    let host = escape::line(&holder.node);
+    let held = Age::For(holder.seconds.saturating_add(cx.clock.now.since(gathered.at).as_secs()));
+    problem(remedy::locked_job(&host)).because(&format!("{host} has held its lock{}", held.describe()))
+}
+
+/// Nothing declares which lock a job takes, so this is the lock with the job's name, as in the guide.
+fn lock_holder<'a>(job: &str, gathered: &'a Gathered) -> Option<&'a Holder> {
+    let summary = &gathered.summary;
+    let locks = summary.duties.leases.iter().filter(|lease| !summary.offered.contains(&lease.name));
+    let own = locks.filter(|lock| ServiceName(job).is(&lock.name));
+    own.flat_map(|lock| &lock.holders).max_by_key(|holder| holder.seconds)
 }
 
 /// Whether the job's check passes on any host.
@@ -109,10 +131,14 @@ pub(crate) fn has_succeeded(service: &str, cx: &Cx<'_>) -> bool {
     instances(service, cx).any(|one| one.health == Health::Healthy)
 }
 
+/// The instances of this host that watch a job.
+pub(crate) fn own_labels(cx: &Cx<'_>) -> Vec<String> {
+    cx.services.all_on(cx.node.name()).filter(|one| one.watches_job()).map(Instance::label).collect()
+}
+
 /// The checks of jobs that this host reports.
 pub(crate) fn own_checks(view: View<'_>, cx: &Cx<'_>) -> Vec<JobCheck> {
-    let jobs: Vec<String> =
-        cx.services.all_on(cx.node.name()).filter(|one| watches_job(*one)).map(Instance::label).collect();
+    let jobs = own_labels(cx);
     let rules = view.features.health.report().service_rules();
     rules
         .filter(|(label, _)| jobs.iter().any(|job| job == label))
@@ -125,11 +151,6 @@ pub(crate) fn own_checks(view: View<'_>, cx: &Cx<'_>) -> Vec<JobCheck> {
 pub(crate) fn kept(report: &HostReport) -> Vec<(String, String, String)> {
     let checks = report.details.iter().filter_map(JobCheck::decode);
     checks.take(REPORT_PROBLEMS).map(JobCheck::encode).collect()
-}
-
-/// A host's tag does not count, because users of Prometheus give all their hosts a `job`.
-pub(crate) fn watches_job(instance: Instance<'_>) -> bool {
-    !instance.is_routable() && instance.endpoint().service.tags.contains_key(JOB_TAG)
 }
 
 fn instances<'a>(service: &str, cx: &Cx<'a>) -> impl Iterator<Item = Instance<'a>> {

@@ -13,9 +13,10 @@ use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 
-/// The problems of the host whose services clients reach at `own`.
-pub(super) fn problems(health: Report<'_>, own: IpAddr, now: Instant) -> Vec<Problem> {
-    let mut all: Vec<Problem> = health.expected_checks().filter_map(|check| of_check(&check, now)).collect();
+/// The problems of the host whose services clients reach at `own`. `jobs` are the labels of its instances that watch a job.
+pub(super) fn problems(health: Report<'_>, own: IpAddr, jobs: &[String], now: Instant) -> Vec<Problem> {
+    let mut all: Vec<Problem> =
+        health.expected_checks().filter_map(|check| of_check(&check, jobs, now)).collect();
     all.extend(health.listening_elsewhere(own).map(|(name, port, addresses)| {
         let shown = |ip: IpAddr| Text::from(SocketAddr::new(ip, port).to_string());
         let addresses: Vec<Text> = addresses.into_iter().map(shown).collect();
@@ -39,7 +40,7 @@ pub(super) fn problems(health: Report<'_>, own: IpAddr, now: Instant) -> Vec<Pro
     all
 }
 
-fn of_check(check: &ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
+fn of_check(check: &ExpectedCheck<'_>, jobs: &[String], now: Instant) -> Option<Problem> {
     let (failing_code, flapping_code) = match check.target {
         CheckTarget::Host => (Code::CheckFailing, Code::CheckFlapping),
         CheckTarget::Service => (Code::InstanceFailing, Code::InstanceFlapping),
@@ -50,6 +51,7 @@ fn of_check(check: &ExpectedCheck<'_>, now: Instant) -> Option<Problem> {
             CheckTarget::Host => remedy::failing_check(),
             CheckTarget::Service if check.is_http_path => remedy::path_as_service_check(),
             CheckTarget::Service if check.is_held => remedy::held_container(),
+            CheckTarget::Service if jobs.iter().any(|job| job == check.name) => remedy::failing_job_check(),
             CheckTarget::Service => remedy::failing_service(),
         };
         Problem::new(failing_code, "failing", remedy)
@@ -132,7 +134,7 @@ mod tests {
                     self.give(Input::Child(id, &ChildStatus::Exited((result != '+').into()), b""));
                 }
             }
-            let all = problems(self.health.report(), [10, 0, 0, 1].into(), self.test.clock.now);
+            let all = problems(self.health.report(), [10, 0, 0, 1].into(), &[], self.test.clock.now);
             assert!(all.iter().all(|problem| problem.severity == Severity::Warning));
             all.iter().map(Problem::sentence).collect::<Vec<_>>().join("; ")
         }

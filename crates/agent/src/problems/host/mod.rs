@@ -36,7 +36,8 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut all: Vec<Problem> = cx.faults.recent(now).map(|(age, fault)| of_fault(fault, age, cx)).collect();
     all.extend(cx.state_files.failures().map(|failure| of_state_file(failure, now)));
     all.extend(of_hung_disk(cx));
-    all.extend(checks::problems(view.features.health.report(), cx.settings.node.addr.ip(), now));
+    let jobs = super::cluster::jobs::own_labels(cx);
+    all.extend(checks::problems(view.features.health.report(), cx.settings.node.addr.ip(), &jobs, now));
     all.extend(instances::problems(view.features.instances.report(), cx));
     all.extend(markers::problem(view.own_list.left_out()));
     all.extend(config::problem(&view.local.config, cx));

@@ -27,6 +27,11 @@ fn safe_drain_is_refused_until_the_standby_serves_the_site() {
     assert_eq!(site.villein(NEIGHBOUR, "reload").status, Some(0));
 
     site.wait_for_output(FIRST, "status", &format!("failing on {SECOND}"));
+    site.wait_for_output(
+        FIRST,
+        "status",
+        &format!("\n\nSites: www answers, also on {FIRST}, but fails on {SECOND}\n"),
+    );
     let refused = site.villein(FIRST, "drain -safe");
     assert!(
         refused.status == Some(1) && format!("{refused:?}").contains("a site check fails"),

@@ -1,0 +1,108 @@
+//! The sites in the cluster's status, each with its result at its address and on each host of its duty.
+//!
+//! Reports do not name the duty of a site check. So an agent that lacks the check infers the duty from the hosts that were requested.
+//! Invariant: that guess decides only where a result is shown, and never whether it is a problem.
+
+use crate::cx::Cx;
+use crate::limits::SITE_HOSTS;
+use crate::model::site_result::{SiteRequest, SiteResult};
+use crate::problems::reports::gathered::Gathered;
+use crate::problems::sites::observations;
+use crate::records::View;
+use crate::records::sites::serving_member;
+use villein_core::text::Text;
+use villein_rpc::internal::problems::{HostHealth, SiteStatus, site_health};
+use villein_sorted::internal::{SortedMap, StableSort};
+
+/// The results of one site. Each value says whether the requests pass.
+#[derive(Default)]
+struct Site {
+    /// The request to its address, by the host that sends it.
+    observers: SortedMap<Text, bool>,
+    /// The requests to the hosts of its duty. One observer that fails is enough.
+    hosts: SortedMap<Text, bool>,
+}
+
+/// Failing sites come first, because a summary shows only the beginning of a list.
+pub(super) fn all(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<SiteStatus> {
+    let mut sites = SortedMap::<String, Site>::new();
+    for (observer, SiteResult { request: SiteRequest { site, host }, is_up }) in
+        observations(gathered, view, cx)
+    {
+        let site = sites.entry(site).or_default();
+        match host {
+            None => _ = site.observers.insert(observer, is_up),
+            Some(host) => *site.hosts.entry(host.into()).or_insert(true) &= is_up,
+        }
+    }
+
+    let mut all: Vec<SiteStatus> =
+        sites.into_iter().map(|(name, site)| record(&name, site, view, cx)).collect();
+    all.stable_sort_by_key(|site| {
+        let has_failing_host = site.hosts.iter().any(|host| host.health == site_health::UNHEALTHY);
+        (site.health != site_health::UNHEALTHY, !has_failing_host)
+    });
+    all
+}
+
+fn record(name: &str, mut site: Site, view: View<'_>, cx: &Cx<'_>) -> SiteStatus {
+    // A drain may have begun since the report.
+    site.hosts.retain(|host, _| serving_member(host, cx).is_some());
+
+    let duties = match view.sites.iter().find(|own| own.name() == name) {
+        Some(own) => own.check.duty.iter().cloned().collect(),
+        None => likely_duties(&site.hosts, view, cx),
+    };
+
+    // A load balancer without a result is listed too, so that nobody takes it for a working standby.
+    let mut hosts = results(&site.hosts);
+    if let [duty] = &duties[..] {
+        let skipped =
+            view.features.duties.report().hosts(duty).filter(|host| !site.hosts.contains_key(*host));
+        let unknown = |host: &Text| HostHealth { node: host.clone(), health: site_health::UNKNOWN.into() };
+        hosts.extend(skipped.take(SITE_HOSTS).map(unknown));
+        hosts.stable_sort_by_key(|host| host.node.clone());
+    }
+
+    let health = if site.observers.is_empty() {
+        site_health::UNKNOWN
+    } else {
+        health_of(site.observers.values().all(|is_up| *is_up))
+    };
+    SiteStatus {
+        name: name.into(),
+        health: health.into(),
+        duties,
+        hosts,
+        observers: results(&site.observers),
+    }
+}
+
+/// The duties that all requested hosts offer, and as few others as possible. Of those, one with a floating address is preferred.
+fn likely_duties(requested: &SortedMap<Text, bool>, view: View<'_>, cx: &Cx<'_>) -> Vec<Text> {
+    if requested.is_empty() {
+        return Vec::new();
+    }
+
+    let report = view.features.duties.report();
+    let mut by_fit = SortedMap::<_, Vec<Text>>::new();
+    for duty in report.offered() {
+        if !requested.keys().all(|host| report.is_offered_by(duty, host)) {
+            continue;
+        }
+        let serving = report.hosts(duty).filter(|host| serving_member(host, cx).is_some());
+        let lacks_address = report.addresses(duty, cx.lists).is_empty();
+        by_fit.entry((serving.take(SITE_HOSTS).count(), lacks_address)).or_default().push(duty.clone());
+    }
+    by_fit.into_values().next().unwrap_or_default()
+}
+
+fn results(all: &SortedMap<Text, bool>) -> Vec<HostHealth> {
+    all.iter()
+        .map(|(host, is_up)| HostHealth { node: host.clone(), health: health_of(*is_up).into() })
+        .collect()
+}
+
+fn health_of(is_up: bool) -> &'static str {
+    if is_up { site_health::HEALTHY } else { site_health::UNHEALTHY }
+}
