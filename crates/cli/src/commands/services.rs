@@ -4,6 +4,7 @@ use std::io::Write;
 use villein_sorted::internal::StableSort;
 
 use villein_agent::internal::client::instance_filter::{InstanceFilter, states};
+use villein_agent::internal::model::service::job::{Job, JobState};
 use villein_agent::internal::model::service::{Health, Instance, ServiceName, is_name};
 use villein_agent::internal::render::instances::{self, Reasons};
 use villein_agent::internal::text::escape;
@@ -47,21 +48,26 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
     let status =
         has_failure.then(|| super::status::fetch(&mut client, "".into()).ok()).flatten().unwrap_or_default();
     let reasons = Reasons::new(&status.faults);
+    // A job has no address, so programs that read the list must not get it.
+    let lists_jobs =
+        format == Format::Text && terminal.is_some() && args.words.is_empty() && !has_filter(args);
+    let jobs = if lists_jobs { Job::all(&services) } else { Vec::new() };
     match format {
         Format::Json => {
             let all: Vec<_> = all.iter().map(|one| instances::json(*one, &reasons)).collect();
             writeln!(out, "{}", serde_json::json!({"services": all}))?;
         }
-        Format::Text if all.is_empty() => {}
+        Format::Text if all.is_empty() && jobs.is_empty() => {}
         Format::Text => {
-            let rows = rows(&all, &reasons, !args.words.is_empty() || has_filter(args), terminal);
+            let mut rows = rows(&all, &reasons, !args.words.is_empty() || has_filter(args), terminal);
+            rows.extend(jobs.iter().map(job_row));
             writeln!(out, "{}", terminal.unwrap_or(Terminal::PLAIN).table(&rows))?;
         }
     }
     members::incomplete_warning(&incomplete).into_iter().for_each(warn);
     if all.is_empty() && !named.is_empty() {
         warn("No instance matches the filters.");
-    } else if all.is_empty() && args.words.is_empty() {
+    } else if all.is_empty() && jobs.is_empty() && args.words.is_empty() {
         warn(NO_SERVICES);
     }
     if format == Format::Text && states == [Health::Out] {
@@ -232,6 +238,12 @@ fn rows(
         rows.extend(cells.map(|cell| vec![(std::mem::take(&mut name), None), cell]));
     }
     rows
+}
+
+fn job_row(job: &Job<'_>) -> Vec<(String, Option<Colour>)> {
+    let state = job.state();
+    let colour = (state != JobState::OnTime).then_some(Colour::Odd);
+    vec![(job.name.to_owned(), None), (format!("scheduled job, {}", state.describe()), colour)]
 }
 
 #[cfg(test)]

@@ -134,6 +134,20 @@ fn exec_skips_a_timed_out_host_and_continues() {
 }
 
 #[test]
+fn services_lists_jobs_only_on_a_terminal() {
+    let cluster = Cluster::new(34);
+    let register = "villein register -service=backup -portless -tag=job=daily -check=none";
+    assert_eq!(run(&mut cluster.shell(register)).0, Some(0));
+
+    let (status, shown) = cluster.on_terminal("villein services");
+    assert!(status == Some(0) && shown.contains("backup  scheduled job, on time"), "{shown}");
+    for line in ["villein services", "villein services -format=json"] {
+        let (_, piped) = run(&mut cluster.shell(line));
+        assert!(!piped.contains("backup"), "{piped}");
+    }
+}
+
+#[test]
 fn status_sets_exit_status_and_members_detects_a_terminal() {
     let cluster = Cluster::new(9);
     let first_line = |line: &str| {
