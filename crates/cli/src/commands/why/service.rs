@@ -39,6 +39,7 @@ pub(in crate::commands) struct Explanation {
     changes: Option<Vec<Trace>>,
     /// Whether the agent is partitioned, or has not joined yet.
     is_stale: bool,
+    is_job: bool,
 }
 
 struct Row {
@@ -76,6 +77,7 @@ impl Explanation {
         }
         members::incomplete_warning(&catalog.incomplete).into_iter().for_each(warn);
 
+        let of_cluster = problems.len();
         let reports = ask_unexplained_hosts(client, &all, &problems);
         for (host, report) in &reports {
             for new in service_problems(name, &all, &report.faults) {
@@ -91,6 +93,11 @@ impl Explanation {
         }
 
         let instances = rows(&all, &Reasons::new(&problems), &cluster, &reports);
+        // Only the cluster's status can tell whether the failing checks of a job are problems.
+        let is_job = !all.is_empty() && all.iter().all(|one| one.watches_job());
+        if is_job {
+            problems.truncate(of_cluster);
+        }
         let changes = (account.is_service || all.is_empty()).then(|| account.service_changes.clone());
         Ok(Some(Explanation {
             name: name.clone(),
@@ -98,6 +105,7 @@ impl Explanation {
             problems,
             changes,
             is_stale: !catalog.incomplete.is_empty(),
+            is_job,
         }))
     }
 
@@ -119,12 +127,16 @@ impl Explanation {
     pub(in crate::commands) fn text(&self, terminal: Option<Terminal>) -> String {
         let total = self.instances.len();
         let healthy = self.instances.iter().filter(|one| one.health.gets_traffic()).count();
+        let (kind, passing, heading) = if self.is_job {
+            ("scheduled job", "checks pass", "Checks that do not pass")
+        } else {
+            ("service", "healthy", "Out of service")
+        };
         let mut sections =
-            vec![format!("{} is a service; {healthy}/{total} healthy.\n", escape::line(&self.name))];
+            vec![format!("{} is a {kind}; {healthy}/{total} {passing}.\n", escape::line(&self.name))];
 
         if healthy < total {
-            sections
-                .push(format!("Out of service\n{}\n", self.unavailable(terminal.unwrap_or(Terminal::PLAIN))));
+            sections.push(format!("{heading}\n{}\n", self.unavailable(terminal.unwrap_or(Terminal::PLAIN))));
         }
         if !self.problems.is_empty() {
             let findings: Vec<Finding> = self.problems.iter().map(finding).collect();
