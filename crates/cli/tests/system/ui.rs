@@ -338,6 +338,98 @@ fn duty_has_a_page_and_checks_show_no_secret() {
 }
 
 #[test]
+fn sites_come_first_and_a_failing_standby_is_not_healthy() {
+    if !can_run(&[("chromium", "chromium"), ("busybox", "busybox")]) {
+        return;
+    }
+    let (net, dir) = (Net::new("sites"), TempDir::new("sites"));
+    let serve = |address: &str| {
+        std::fs::create_dir_all(dir.path(address)).expect("the directory is writable");
+        std::fs::write(dir.path(address).join("index.html"), "ok").expect("the directory is writable");
+        let mut httpd = net.command("busybox");
+        Spawned::of(httpd.args(["httpd", "-f", "-p", &format!("{address}:80"), "-h"]).arg(dir.path(address)))
+    };
+    let _servers = ["127.0.0.1", "127.0.0.2", "127.0.0.100"].map(serve);
+
+    // The browser talks to an agent that does not have the site check.
+    let duties = json!([{"name": "vip", "addresses": ["10.0.0.100/32 dev lo"]}]);
+    let check = json!({"name": "www", "check": "http://127.0.0.100/", "duty": "vip", "every": "1s"});
+    let _leader = start_with(&net, &dir, ("lb1", 1), json!({"duties": duties}));
+    let mut browser = Browser::open(&net, &dir, "http://127.0.0.1:7380/");
+    browser.wait_for("vip leader");
+    assert_eq!(browser.value("$('sites-card').hidden"), "true");
+    let _standby = start_with(&net, &dir, ("lb2", 2), json!({"duties": duties}));
+    let _observer = start_with(&net, &dir, ("<b>mon", 3), json!({"site_checks": [check]}));
+
+    browser.wait_until_equal(&rows("sites"), "www Duty vip Healthy lb1 answers lb2 answers <b>mon Answers");
+    assert_eq!(browser.value("overview.querySelector('.card').id"), "sites-card");
+    assert_eq!(browser.value("$('notes').innerText.includes('www')"), "false");
+
+    std::fs::remove_file(dir.path("127.0.0.2/index.html")).expect("it is our file");
+    browser.wait_until_equal(&rows("sites"), "www Duty vip Degraded lb1 answers lb2 fails <b>mon Answers");
+    browser.wait_until_equal("duties.querySelector('.status').innerText", "Site failing");
+    assert_eq!(browser.value(MISPLACED), "");
+
+    browser.value("$('sites').querySelector('.name a').click()");
+    browser.wait_for("vip: runs on lb1");
+    browser.wait_for("404 Not Found");
+    let roles = "[...$('duty-hosts').rows].map((row) => `${row.querySelector('.status').className}: ${row.querySelector('.chip').innerText}`)";
+    browser.wait_until_equal(roles, "status healthy: www answers,status warning: www fails");
+    assert_eq!(browser.value("$('verdict-icon').className"), "warning");
+    assert_eq!(browser.value(MISPLACED), "");
+
+    std::fs::remove_file(dir.path("127.0.0.100/index.html")).expect("it is our file");
+    browser.wait_until_equal("$('verdict-icon').className", "critical");
+    browser.value("location.hash = ''");
+    browser.wait_until_equal(&rows("sites"), "www Duty vip Down lb1 answers lb2 fails <b>mon Fails");
+}
+
+#[test]
+fn job_is_listed_and_blames_no_host_when_it_is_overdue() {
+    if !can_run(&[("chromium", "chromium")]) {
+        return;
+    }
+    let (net, dir) = (Net::new("jobs"), TempDir::new("jobs"));
+    let check = format!("test ! -e {}", dir.path("late").display());
+    let job =
+        json!({"name": "backup", "portless": true, "tags": {"job": "daily"}, "check": check, "every": "1s"});
+    let _agents =
+        [("lb1", 1), ("lb2", 2)].map(|host| start_with(&net, &dir, host, json!({"services": [job]})));
+    let mut browser = Browser::open(&net, &dir, "http://127.0.0.1:7380/");
+    browser.wait_until_equal(&rows("jobs"), "backup On time lb1 Check passes lb2 Check passes");
+
+    let lock = ["lock", "-rpc-addr=127.0.0.2:7373", "backup", "--", "sleep", "600"];
+    let _run = Spawned::of(net.command(Program::Villein.path()).args(lock).stdin(Stdio::null()));
+    std::fs::write(dir.path("late"), "").expect("the directory is writable");
+    browser.wait_for("has not succeeded in time: lb2 has held its lock");
+    let without_age = format!("String({}).replace(/ for .*/, '')", rows("jobs"));
+    browser.wait_until_equal(&without_age, "backup Overdue lb1 Check fails lb2 Check fails lb2");
+    browser.wait_until_equal(
+        "[...hosts.querySelectorAll('.status')].map((one) => one.innerText)",
+        "Healthy,Healthy",
+    );
+    assert_eq!(browser.value(MISPLACED), "");
+}
+
+/// Starts an agent with these settings, in a cluster whose only voter is `lb1`.
+fn start_with(net: &Net, dir: &TempDir, (name, number): (&str, u8), mut config: Value) -> Agent {
+    config["http_addr"] = json!([format!("127.0.0.{number}:7380")]);
+    config["retry_join"] = json!(["127.0.0.1"]);
+    config["snapshot_path"] = json!(dir.path(&format!("{number}.snap")));
+    config["lease_voters"] = json!(["lb1"]);
+    config["accept_single_voter"] = true.into();
+
+    let path = dir.path(&format!("{number}.json"));
+    std::fs::write(&path, config.to_string()).expect("the directory is writable");
+    net.agent(name, &format!("127.0.0.{number}"), &[&format!("-config-file={}", path.display())])
+}
+
+/// An expression for the words in each row of a table.
+fn rows(table: &str) -> String {
+    format!("[...$('{table}').rows].map((row) => row.innerText.trim().split(/\\s+/).join(' '))")
+}
+
+#[test]
 fn phone_shows_a_host_with_100_instances() {
     if !can_run(&[("chromium", "chromium")]) {
         return;

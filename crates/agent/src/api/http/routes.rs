@@ -39,6 +39,8 @@ const PAGE: &str = concat!(
     include_str!("ui/catalog.js"),
     include_str!("ui/views.js"),
     include_str!("ui/problems.js"),
+    include_str!("ui/sites.js"),
+    include_str!("ui/jobs.js"),
     include_str!("ui/duties.js"),
     include_str!("ui/store.js"),
     include_str!("ui/services.js"),

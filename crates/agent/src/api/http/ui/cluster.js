@@ -183,15 +183,19 @@ function assessHosts(services) {
 
 function dutyLook({ name, holders, stuck, lock }) {
   const own = problemsOf(DUTY_KINDS, name);
+  const ofSites = sitesOf(name).flatMap(siteProblems);
   const has = (kind) => own.some((problem) => problem.kind === kind);
   if (stuck?.length) return look("critical", "Stuck");
   // Nothing checks the job under a lock, so it is never called healthy.
   if (lock && !own.length) return look("neutral", holders.length ? "Held" : "Waiting");
   if (!holders.length) return has("nobody") ? look("critical", "No leader") : look("neutral", "Electing");
   if (has("conflict")) return look("critical", "Address conflict");
+  if (ofSites.some(({ weight }) => weight === "bad")) return look("critical", "Site down");
   if (has("moves")) return look("warning", "Flapping");
   if (own.some(({ code }) => code === "duty-addresses-differ")) return look("warning", "Addresses differ");
   if (has("standby")) return look("warning", "No standby");
+  // Its own check can pass while its hosts do not serve the site.
+  if (ofSites.length) return look("warning", "Site failing");
   return own.length ? look("warning", "Degraded") : HOST_LOOKS.alive;
 }
 

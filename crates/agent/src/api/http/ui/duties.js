@@ -62,7 +62,21 @@ function dutyHosts({ holders = [], waiting = [], stuck = [] }, offering) {
     if (state === "alive" || !state) add(node, look("neutral", "Not ready", "pause"));
     else add(node, HOST_LOOKS[state], capitalize(localTimes(reason ?? "")));
   }
-  return [...roles.values()];
+  return [...roles.values()].map(withSiteResults);
+}
+
+/** A leader or standby that does not serve a site is not shown as healthy. */
+function withSiteResults(role) {
+  const results = siteResultsOn(role.node, view.duty);
+  const failure = results.find(({ isFailing }) => isFailing);
+  const status = failure && role.status.tone === "healthy" ? look(failure.look.tone, role.status.label) : role.status;
+  return { ...role, status, results };
+}
+
+function dutyHostRow({ node, status, detail, results }) {
+  const chips = results.map(({ site, look: result }) => resultChip("#", site, result));
+  return row(["name", hostLink(node)], ["", badge(status)],
+    ["quiet", detail && make("p", "", untrusted(detail)), chips.length > 0 && make("span", "chips", chips)]);
 }
 
 function drawDuty() {
@@ -73,12 +87,11 @@ function drawDuty() {
   const status = dutyLook(duty ?? { name: view.duty, holders: [] });
   const headline = `${view.duty}: ${leaders.length ? `runs on ${leaders.join(", ")}` : "no leader"}`;
   drawHeadline(isKnown ? headline : error ?? "Loading…", status.tone);
-  drawProblems(problemsOf(DUTY_KINDS, view.duty).map(withoutCause));
+  drawProblems([...problemsOf(DUTY_KINDS, view.duty), ...sitesOf(view.duty).flatMap(siteProblems)].map(withoutCause));
 
   $("duty").hidden = !isKnown;
   write($("duty-kind"), duty?.lock ? "Lock" : duty?.quorum === false ? "Needs no quorum" : "");
-  fillList($("duty-hosts"), dutyHosts(duty ?? {}, hosts), ({ node, status: role, detail }) =>
-    row(["name", hostLink(node)], ["", badge(role)], ["quiet", detail && untrusted(detail)]), { limit: DUTY_HOSTS_SHOWN, empty: "No hosts." });
+  fillList($("duty-hosts"), dutyHosts(duty ?? {}, hosts), dutyHostRow, { limit: DUTY_HOSTS_SHOWN, empty: "No hosts." });
   // A host that cannot run the duty is only a note while another one stands by.
   const notes = cluster.status?.lists.notes?.filter(({ name }) => subjectName({ subject: name }) === view.duty) ?? [];
   const reasons = [duty?.why, ...notes.map(({ text }) => text)].filter(Boolean);

@@ -89,7 +89,9 @@ function redraw() {
   if (view.duty) return drawDuty();
   if (view.code) return drawCode();
   drawStatus(cluster.status);
+  drawSites();
   drawServices(services);
+  drawJobs();
   drawDuties();
   drawStore();
   drawHosts();

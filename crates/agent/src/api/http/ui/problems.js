@@ -47,10 +47,10 @@ function effectList(effects) {
   return make("div", "effects small", effects.slice(0, NAMES_MAX).map(line), more > 0 && make("p", "quiet", `and ${plural(more, "more effect")}`));
 }
 
-/** Links to the service, the duty or the host, or to the rows of several failed hosts. */
+/** Links to the service, the duty or the host, or to the rows of several failed hosts. A job has no view of its own. */
 function problemSubject(problem) {
   const { kind, subject, hosts } = problem;
-  if (SERVICE_KINDS.includes(kind)) return anchor(serviceUrl(subjectName(problem)), "link", untrusted(subject));
+  if (SERVICE_KINDS.includes(kind) && !isJob(subjectName(problem))) return anchor(serviceUrl(subjectName(problem)), "link", untrusted(subject));
   if (DUTY_KINDS.includes(kind) && findDuty(subjectName(problem))) return anchor(dutyUrl(subjectName(problem)), "link", untrusted(subject));
   if (hosts.length === 1) return anchor(hostUrl(hosts[0]), "link", untrusted(subject));
   if (kind !== "failed") return untrusted(subject);

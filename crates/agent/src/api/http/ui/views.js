@@ -58,7 +58,7 @@ function sentence({ name, text }) {
 }
 
 function drawActivity() {
-  const { changes = [], last, services, duties, voters, store, notifying = [], ...others } = cluster.status?.lists ?? {};
+  const { changes = [], last, sites, services, jobs, duties, voters, store, notifying = [], ...others } = cluster.status?.lists ?? {};
   const notes = [...Object.values(others).flat(), ...notifying.map(({ name, text }) => ({ name, text: `sends the alerts ${text}` }))];
   $("notes-card").hidden = !notes.length;
   fillList($("notes"), notes, (note) => make("li", "", sentence(note)), { limit: 5 });
