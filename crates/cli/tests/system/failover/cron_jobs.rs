@@ -70,10 +70,45 @@ fn missed_run_gives_one_message_and_the_next_success_ends_it() {
     };
     let status = || villein(&hosts[0], "status").stdout + &shared.read("alerts");
     wait_until("the missed run is reported", || !states().is_empty(), status);
+    assert!(status().contains("warning  backup  has not succeeded in time\n"), "{}", status());
+    let why = villein(&hosts[0], "why backup").stdout;
+    assert!(
+        why.starts_with("backup is a scheduled job; 0/3 checks pass.") && why.contains("job-overdue"),
+        "{why}"
+    );
+    assert!(!why.contains("ss -lntup") && !why.contains("instance-failing"), "{why}");
 
     run_job(&hosts[1], shared, 3);
     assert_eq!(succeeds(&hosts[0], "kv get jobs/backup"), "1000");
     run_job(&hosts[2], shared, 0);
     wait_until("its end is reported", || states().len() > 1, status);
     assert_eq!(states(), ["job-overdue began", "job-overdue ended"]);
+    assert!(status().contains("\nJobs: backup on time\n"), "{}", status());
+}
+
+#[test]
+fn weekday_job_is_overdue_two_hours_after_its_next_run() {
+    let (_, recipe) =
+        GUIDE.split_once("\n### A job that runs only on weekdays\n").expect("the guide has the section");
+    let after =
+        |start| recipe.split_once(start).and_then(|(_, rest)| rest.lines().next()).expect("it has the line");
+    let job = after("backup -- ").replace("/usr/local/bin/", "").replace(r"\%", "%");
+    let check: String = serde_json::from_str(after("\"check\": ")).expect("it is a string");
+
+    // The store is a file, and the test sets the clock.
+    let dir = TempDir::new("weekdays");
+    dir.script("backup", "true");
+    dir.script("villein", r#"if [ "$2" = put ]; then echo "$4" >due; else cat due; fi"#);
+    dir.script("date", r#"if [ "$1" = +%u ]; then echo "$DAY"; else echo $((HOUR * 3600)); fi"#);
+    let path = format!("{}:{}", dir.root().display(), std::env::var("PATH").expect("it is set"));
+    let passes = |line: &str, day: u8, hour: u8| {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", line]).current_dir(dir.root()).env("PATH", &path);
+        run(shell.env("DAY", day.to_string()).env("HOUR", hour.to_string())).status == Some(0)
+    };
+
+    for (day, next_run) in [(1, 24), (4, 24), (5, 72)] {
+        assert!(passes(&job, day, 0));
+        assert_eq!([1, 3].map(|late| passes(&check, day, next_run + late)), [true, false], "day {day}");
+    }
 }
