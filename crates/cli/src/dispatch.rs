@@ -213,6 +213,9 @@ impl Shell {
             let text = format!("'{word}' is an alias of '{}'.\n\n{}\n", meant.join(" "), self.help(command));
             return print_requested(text.as_bytes());
         }
+        if let Some(text) = habits::topics::explain(word) {
+            return print_requested(text.as_bytes());
+        }
         if let Some(description) = problem::describe(word) {
             return print_requested(help::of_problem(&description).as_bytes());
         }

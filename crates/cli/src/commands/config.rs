@@ -19,6 +19,7 @@ use villein_rpc::{Client, ConnectError, RpcError};
 
 use super::{Failure, Format, Outcome, OwnerCheck, connect, failed, output_format, reach, warn};
 use crate::args::{ConfigArgs, RpcArgs};
+use crate::habits::commands::config_action;
 
 pub(super) use villein_rpc::internal::reload::CONFIG_DIR;
 
@@ -37,6 +38,11 @@ pub(crate) fn run(args: &ConfigArgs, out: &mut impl Write) -> Outcome {
 
 fn show(args: &ConfigArgs, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
+    if let Some(word) = args.paths.first().filter(|path| !path.exists()).and_then(|path| path.to_str())
+        && let Some(hint) = config_action(word)
+    {
+        return Err(Failure::Message(format!("There is no file '{word}'. {hint}").into()));
+    }
     if !args.paths.is_empty() && args.rpc.rpc_addr.is_some() {
         return Err(Failure::Message("Give either -rpc-addr for an agent, or the paths of files.".into()));
     }

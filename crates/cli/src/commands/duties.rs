@@ -17,6 +17,7 @@ use villein_rpc::{RpcError, Text};
 use super::waiting::Reminder;
 use super::{Failure, Format, Outcome, connect_without_secrets, failed, failed_in_0_6, output_format, warn};
 use crate::args::DutiesArgs;
+use crate::habits::commands::duty_action;
 use crate::output::table;
 use crate::persona::Persona;
 
@@ -63,10 +64,9 @@ pub(crate) fn run(args: &DutiesArgs, persona: Persona, out: &mut impl Write) -> 
     let unknown = |name: &&Text| !duties.leases.iter().any(|lease| lease.name == **name);
     let mut are_held = true;
     for name in args.words.iter().filter(unknown) {
-        warn(&format!(
-            "No host holds or is waiting for '{}'. Run 'villein duties' to list all duties.",
-            escape::line(name)
-        ));
+        let name = escape::line(name);
+        let hint = duty_action(&name).unwrap_or("Run 'villein duties' to list all duties.");
+        warn(&format!("No host holds or is waiting for '{name}'. {hint}"));
         are_held = false;
     }
     if !args.words.is_empty() {

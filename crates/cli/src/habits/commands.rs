@@ -56,16 +56,49 @@ const HINTS: &[(&str, &str)] = &[
 ];
 
 /// Further hints, which do not apply under the name `serf`.
-const VILLEIN_HINTS: &[(&str, &str)] = &[(
-    "leader leaders",
-    "Run 'villein duties' for the leader of each duty, or 'villein voters' for the leader of the store.",
-)];
+const VILLEIN_HINTS: &[(&str, &str)] = &[
+    (
+        "remove rm delete evict",
+        "To remove a host, run 'villein leave' on it, or 'villein force-leave HOST' if it is dead.\n\
+         'villein deregister ID' removes a service instance.",
+    ),
+    (
+        "failover switchover move promote",
+        "Run 'villein duties move NAME' to move a duty to a standby, or 'villein help duty' to set up failover.",
+    ),
+    (
+        "check checks health",
+        "Run 'villein status [NAME]' for the results of health checks, or 'villein validate PATH' to check configuration files.",
+    ),
+    (
+        "duty vip floating-ip",
+        "Run 'villein duties' to list duties and floating addresses, or 'villein help duty' to define one.",
+    ),
+    (
+        "leader leaders",
+        "Run 'villein duties' for the leader of each duty, or 'villein voters' for the leader of the store.",
+    ),
+];
 
 /// Words after `services` that were meant as an action, if no service has the name.
 const SERVICE_ACTIONS: &[(&str, &str)] = &[
     ("register add create", "To add one, run 'villein register -service=NAME -port=PORT'."),
+    ("dismiss", "To dismiss a service that has vanished, run 'villein services -dismiss=NAME'."),
     ("deregister remove rm delete", "To remove an instance, run 'villein deregister ID'."),
 ];
+
+/// Words after `config` that were meant as an action, if no file has the name.
+const CONFIG_ACTIONS: &[(&str, &str)] = &[
+    (
+        "set unset add edit write delete",
+        "This command only shows settings. To change one, edit a file in /etc/villein, and run 'villein reload'.",
+    ),
+    ("get show list read", "Run 'villein config' without arguments to show the settings in effect."),
+];
+
+/// Words after `duties` that were meant as an action, if no duty has the name.
+const DUTY_ACTIONS: &[(&str, &str)] =
+    &[("dismiss", "To dismiss the failovers of a duty, run 'villein duties -dismiss=NAME'.")];
 
 /// The command line that a single word stands for.
 pub(crate) fn alias(word: &str, persona: Persona) -> Option<&'static [&'static str]> {
@@ -125,6 +158,16 @@ pub(crate) fn service_action(word: &str) -> Option<&'static str> {
     find(SERVICE_ACTIONS, word)
 }
 
+/// What to run instead of `config ACTION`.
+pub(crate) fn config_action(word: &str) -> Option<&'static str> {
+    find(CONFIG_ACTIONS, word)
+}
+
+/// What to run instead of `duties ACTION`.
+pub(crate) fn duty_action(word: &str) -> Option<&'static str> {
+    find(DUTY_ACTIONS, word)
+}
+
 fn find(table: &[(&str, &'static str)], word: &str) -> Option<&'static str> {
     table.iter().find(|(words, _)| has(words, word)).map(|(_, hint)| *hint)
 }
@@ -153,7 +196,7 @@ mod tests {
 
     #[test]
     fn hints_name_existing_commands_and_flags() {
-        for (_, hint) in HINTS.iter().chain(VILLEIN_HINTS).chain(SERVICE_ACTIONS) {
+        for (_, hint) in [HINTS, VILLEIN_HINTS, SERVICE_ACTIONS, CONFIG_ACTIONS, DUTY_ACTIONS].concat() {
             crate::habits::tests::assert_valid("", hint);
         }
     }

@@ -5,6 +5,7 @@
 
 pub(crate) mod commands;
 pub(crate) mod flags;
+pub(crate) mod topics;
 
 use villein_agent::config::decode::nearest;
 
@@ -37,7 +38,7 @@ mod tests {
         let words: Vec<&str> = hint.split([' ', '\'', ',', '.', '=', ';', ':']).collect();
         let mut definition = args::command(command);
         for pair in words.windows(2) {
-            if pair[0] == args::PROGRAM && !pair[1].is_empty() {
+            if pair[0] == args::PROGRAM && !pair[1].is_empty() && pair[1] != "help" {
                 definition = Some(args::command(pair[1]).expect(hint));
             } else if let Some((flag, _)) = goflags::parts(pair[1].as_bytes()) {
                 assert!(

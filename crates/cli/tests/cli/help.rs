@@ -22,6 +22,8 @@ fn requested_help_goes_to_stdout_and_names_the_manual() {
         ("villein help logs", "Usage: villein monitor"),
         ("villein help host-failed", "Problem host-failed (critical"),
         ("villein help duty-no-standby", "Possible causes:\n  quorum-lost"),
+        ("villein help duty", "A duty is a singleton"),
+        ("villein help floating-ip", "guides/floating-address.md"),
         ("villein notify-test -h", "man villein-notify-test"),
         ("villein version -h", "Usage: villein version"),
     ] {
@@ -51,6 +53,19 @@ fn wrong_flag_gives_a_short_error_on_stderr() {
         let printed = typed(line);
         assert_eq!((printed.status, &*printed.stdout), (Some(status), ""), "{line}");
         assert!((1..=3).contains(&printed.stderr.lines().count()), "{line}: {printed:?}");
+    }
+}
+
+#[test]
+fn guessed_command_names_the_right_one() {
+    for (line, status, expected) in [
+        ("villein remove web1", 127, "'villein force-leave HOST'"),
+        ("villein failover", 127, "'villein duties move NAME'"),
+        ("villein check", 127, "'villein validate PATH'"),
+        ("villein config set bind 10.0.0.1", 1, "edit a file in /etc/villein"),
+    ] {
+        let printed = typed(line);
+        assert!(printed.status == Some(status) && printed.stderr.contains(expected), "{line}: {printed:?}");
     }
 }
 
