@@ -35,5 +35,6 @@ mod persona;
 mod prompt;
 mod replica;
 mod terminal;
+mod wrap;
 
 pub use dispatch::run;

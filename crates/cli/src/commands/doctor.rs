@@ -1,5 +1,5 @@
-//! `doctor`: has agents test the network between them, and prints each problem with its remedy. Given a service, it
-//! explains that service instead.
+//! `doctor`: has agents test the network between them, and prints each problem with its remedy. Given a service or
+//! a duty, it explains that instead.
 
 mod security;
 
@@ -13,10 +13,11 @@ use villein_rpc::internal::patient;
 use villein_rpc::internal::problems::{self, Finding};
 use villein_rpc::{Client, RpcError, Text};
 
-use super::why::{self, service::Explanation};
+use super::subject::Subject;
 use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, suggest};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
+use crate::wrap::wrap;
 
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     if args.security {
@@ -26,10 +27,10 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     let format = output_format(&args.format)?;
     let mut client = patient(connect_without_secrets(&args.rpc)?);
     let asking = "Error querying the agent";
-    let (hosts, services) = split_names(&mut client, &args.words).map_err(failed(asking))?;
+    let (hosts, subjects) = split_names(&mut client, &args.words).map_err(failed(asking))?;
 
     // A request without names would test the whole cluster.
-    let findings = if hosts.is_empty() && !services.is_empty() {
+    let findings = if hosts.is_empty() && !subjects.is_empty() {
         Vec::new()
     } else {
         problems::doctor(&mut client, hosts.clone()).map_err(failed(asking))?
@@ -38,16 +39,16 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
         suggest::propose(&mut client, &hosts);
     }
 
-    for service in &services {
+    for subject in &subjects {
         match format {
-            Format::Text => writeln!(out, "{}", service.text(terminal))?,
-            Format::Json => out.write_all(shown(&service.findings(), format, terminal).as_bytes())?,
+            Format::Text => writeln!(out, "{}", subject.diagnosis(terminal))?,
+            Format::Json => out.write_all(shown(&subject.findings(), format, terminal).as_bytes())?,
         }
     }
     out.write_all(shown(&findings, format, terminal).as_bytes())?;
 
     let is_well =
-        findings.iter().all(|finding| finding.weight == "note") && services.iter().all(Explanation::is_well);
+        findings.iter().all(|finding| finding.weight == "note") && subjects.iter().all(Subject::is_healthy);
     if is_well && matches!(format, Format::Text) {
         let has_remarks = findings.iter().any(|finding| finding.code == "config-warning");
         writeln!(out, "Nothing {}is wrong.", if has_remarks { "else " } else { "" })?;
@@ -55,23 +56,23 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     if is_well { Ok(()) } else { Err(Failure::AlreadyReported) }
 }
 
-/// Separates the services from the names that are left to the agent. The name of a member always means that member.
-fn split_names(client: &mut Client, names: &[Text]) -> Result<(Vec<Text>, Vec<Explanation>), RpcError> {
+/// Separates the services and duties from the names that are left to the agent. The name of a member always means that member.
+fn split_names(client: &mut Client, names: &[Text]) -> Result<(Vec<Text>, Vec<Subject>), RpcError> {
     let members = if names.is_empty() { Vec::new() } else { client.members()? };
     let mut hosts = Vec::new();
-    let mut services = Vec::new();
+    let mut subjects = Vec::new();
 
     for name in names {
-        if !name.is_empty() && members.iter().all(|member| member.name != *name) {
-            let account = why::fetch(client, name)?;
-            if let Some(service) = Explanation::fetch(client, &account)? {
-                services.push(service);
-                continue;
-            }
+        if !name.is_empty()
+            && members.iter().all(|member| member.name != *name)
+            && let Some(subject) = Subject::fetch(client, name)?
+        {
+            subjects.push(subject);
+        } else {
+            hosts.push(name.clone());
         }
-        hosts.push(name.clone());
     }
-    Ok((hosts, services))
+    Ok((hosts, subjects))
 }
 
 /// A line for each finding.
@@ -123,10 +124,16 @@ fn shortened(findings: &[Finding]) -> Vec<Finding> {
 }
 
 fn text(findings: &[Finding], terminal: Option<Terminal>) -> String {
-    lines(&shortened(findings), terminal)
+    indented(findings, "", terminal)
 }
 
-fn lines(findings: &[Finding], terminal: Option<Terminal>) -> String {
+/// The text of findings, each after this indent.
+pub(super) fn indented(findings: &[Finding], indent: &str, terminal: Option<Terminal>) -> String {
+    lines(&shortened(findings), indent, terminal)
+}
+
+/// A pipe gets one line for each finding, so that `grep` finds all of it.
+fn lines(findings: &[Finding], indent: &str, terminal: Option<Terminal>) -> String {
     let mut text = String::new();
     for Finding { weight, node, what, remedy, code } in findings {
         let [node, what, remedy] = [node, what, remedy].map(|text| escape::line(text));
@@ -141,7 +148,10 @@ fn lines(findings: &[Finding], terminal: Option<Terminal>) -> String {
         let stop = if what.ends_with('?') { "" } else { "." };
         let remedy = if remedy.is_empty() { String::new() } else { format!("{stop} Remedy: {remedy}") };
         let code = if code.is_empty() { String::new() } else { format!(" [{}]", escape::line(code)) };
-        text.push_str(&[&node, ": ", what, &remedy, &code, "\n"].concat());
+
+        let paragraph = [&node, ": ", what, &remedy, &code].concat();
+        let width = terminal.map_or(usize::MAX, |_| Terminal::width());
+        text.push_str(&wrap(&paragraph, indent, width));
     }
     text
 }

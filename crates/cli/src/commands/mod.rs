@@ -57,6 +57,7 @@ mod rotation;
 pub(crate) mod rtt;
 pub(crate) mod services;
 pub(crate) mod status;
+mod subject;
 mod suggest;
 pub(crate) mod tags;
 pub(crate) mod token;

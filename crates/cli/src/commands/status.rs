@@ -1,4 +1,4 @@
-//! `status`: shows the health of the cluster or of one member.
+//! `status`: shows the health of the cluster, or of one member, service or duty.
 
 mod sites;
 mod summary;
@@ -6,6 +6,7 @@ mod summary;
 use std::io::Write;
 
 use unicode_width::UnicodeWidthStr;
+use villein_agent::internal::config::lint::command::quoted;
 use villein_agent::internal::model::status_items::title;
 use villein_agent::internal::ops::status;
 use villein_agent::internal::text::escape;
@@ -17,6 +18,7 @@ use villein_rpc::internal::problems::{self, Status, StatusFault};
 use villein_rpc::response::{StatusItem, StatusList, refusal, verdict};
 use villein_rpc::{Client, RpcError, Text};
 
+use super::subject::Subject;
 use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, suggest, warn};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
@@ -26,6 +28,11 @@ pub(crate) const UNKNOWN: u8 = 2;
 
 /// Columns up to which the items of a list share a line.
 const LINE_WIDTH: usize = 120;
+
+/// Most items in a list of a service or duty, which may have thousands of instances.
+const SUBJECT_ITEMS: usize = 15;
+
+const ASKING: &str = "Error querying the agent";
 
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     match show(args, terminal, out) {
@@ -58,17 +65,17 @@ fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Res
                 return Err(b"This agent does not support 'status' (it is Serf or an older release). Use 'villein members'.".to_vec().into());
             }
             Err(error @ RpcError::Refused(_)) if !node.is_empty() => {
-                suggest::propose(&mut client, std::slice::from_ref(node));
-                suggest::propose_service(&mut client, node);
-                return Err(failed("Error querying the agent")(error));
+                let status = of_subject(&mut client, node, error)?;
+                if format == Format::Text { shortened(status) } else { status }
             }
-            answer => answer.map_err(failed("Error querying the agent"))?,
+            answer => answer.map_err(failed(ASKING))?,
         };
         let text = match format {
             Format::Json => status::json(&status),
             Format::Text => {
                 "\n".repeat(number.min(1))
                     + &text(&status, !node.is_empty(), terminal.unwrap_or(Terminal::PLAIN))
+                    + &pointer_to_doctor(&status, node)
             }
         };
         out.write_all(text.as_bytes())?;
@@ -76,6 +83,40 @@ fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Res
         worst = worst.max(known.map_or(UNKNOWN, |status| status as u8));
     }
     Ok(worst)
+}
+
+/// The status of a service or duty, after the agent has refused its name as that of a member.
+fn of_subject(client: &mut Client, name: &Text, refusal: RpcError) -> Result<Status, Failure> {
+    // The agent may have had another reason, which a service of the same name must not hide.
+    if !client.members().is_ok_and(|members| members.iter().all(|member| member.name != *name)) {
+        return Err(failed(ASKING)(refusal));
+    }
+    if let Some(subject) = Subject::fetch(client, name).map_err(failed(ASKING))? {
+        return Ok(subject.status());
+    }
+
+    suggest::propose(client, std::slice::from_ref(name));
+    Err(Failure::Message(format!("{ASKING}: {refusal}\nNo service or duty has that name either.").into()))
+}
+
+/// Shortens the status of a service or duty to about a screen.
+fn shortened(mut status: Status) -> Status {
+    status.faults = summary::folded(&status.faults);
+    for list in status.lists.iter_mut().filter(|list| list.items.len() > SUBJECT_ITEMS) {
+        let omitted = list.items.split_off(SUBJECT_ITEMS - 1).len();
+        let name = format!("{omitted} more").into();
+        list.items.push(StatusItem { name, text: "(-format=json lists all)".into(), at: 0 });
+    }
+    status
+}
+
+/// The last line of a status with problems, whose text has neither remedies nor codes.
+fn pointer_to_doctor(status: &Status, name: &Text) -> String {
+    if status.faults.is_empty() {
+        return String::new();
+    }
+    let argument = if name.is_empty() { String::new() } else { format!(" {}", quoted(&escape::line(name))) };
+    format!("\nRun 'villein doctor{argument}' for the remedy and the code of each problem.\n")
 }
 
 fn text(status: &Status, is_member: bool, terminal: Terminal) -> String {
@@ -211,6 +252,17 @@ Services: 1 down, 38 partly healthy, 1 healthy (349/400 instances)
         assert_eq!(
             text(&status, false, Terminal::PLAIN),
             "Fine.\n\nSites: name0 answers\nServices: name0 1/1 healthy\n"
+        );
+    }
+
+    #[test]
+    fn large_service_fits_a_screen() {
+        let lists = vec![list("Instances", 1000, |_| "healthy")];
+        let status = Status { faults: vec![StatusFault::default(); 900], lists, ..Status::default() };
+        let shown = text(&shortened(status), true, Terminal::PLAIN);
+        assert!(
+            shown.lines().count() <= 40 && shown.contains("881 more") && shown.contains("986 more"),
+            "{shown}"
         );
     }
 

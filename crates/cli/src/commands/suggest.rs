@@ -11,7 +11,6 @@ use villein_rpc::response::Member;
 use villein_rpc::{Client, Text};
 use villein_sorted::internal::StableSort;
 
-use super::catalog::Catalog;
 use super::warn;
 
 /// Warning for an unknown member name.
@@ -29,14 +28,6 @@ pub(super) fn propose(client: &mut Client, names: &[Text]) {
     let members = client.members().unwrap_or_default();
     let resembled = names.iter().filter(|name| proposal(&members, name).is_some());
     resembled.filter_map(|name| unknown_member(&members, name)).for_each(|text| warn(&text));
-}
-
-/// Says so if the name is that of a service.
-pub(super) fn propose_service(client: &mut Client, name: &Text) {
-    let names = std::slice::from_ref(name);
-    if Catalog::fetch(client, names).is_ok_and(|catalog| !catalog.services.of(names).is_empty()) {
-        warn(&format!("{} is a service: run 'villein services {name}'.", quote(name)));
-    }
 }
 
 /// Question that names the members which this text resembles.

@@ -1,6 +1,7 @@
 //! `why`: shows who suspected a member, on what evidence, and when it was marked as failed; why a duty has moved; or why
 //! the instances of a service get no traffic. If they share a name, the member and the duty come first.
 
+pub(super) mod sections;
 pub(super) mod service;
 
 use std::io::Write;
@@ -60,7 +61,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
         }
 
         if account.is_service && format == Format::Text {
-            // `doctor` also prefers a member, but does not take the name of a duty.
+            // `doctor` also prefers a member, but shows a service together with its duty.
             let is_member = !account.status.is_empty() && account.status != DUTY_STATUS;
             let command = if is_member { "services" } else { "doctor" };
             warn(&format!("{0} is also a service: run 'villein {command} {0}'.", escape::line(node)));

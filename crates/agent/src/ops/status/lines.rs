@@ -3,7 +3,9 @@
 use crate::cx::Cx;
 use crate::limits::{FAILED_APART, FAILED_TOGETHER};
 use crate::model::problem::row::Subject;
-use crate::model::problem::{Age, Code, Placed, Problem, ReleasedProblem, Severity, causes, kind, listed};
+use crate::model::problem::{
+    Age, Code, Placed, Problem, ReleasedProblem, Severity, causes, counted, kind, listed,
+};
 use crate::model::remedy;
 use crate::model::tags::is_reserved;
 use crate::problems::causes::explanation::{Explainer, Explanation, first_of_all};
@@ -87,6 +89,14 @@ pub(super) fn records(lines: Vec<Line>) -> Vec<StatusFault> {
         ..line.record
     };
     lines.into_iter().zip(causes).map(record).collect()
+}
+
+/// The beginning of a headline for these problems. An effect is not counted.
+pub fn count_problems(all: &[StatusFault]) -> String {
+    let severity = |fault: &StatusFault| {
+        if fault.weight == Severity::Critical.word() { Severity::Critical } else { Severity::Warning }
+    };
+    counted(all.iter().filter(|fault| fault.cause == 0).map(severity))
 }
 
 /// Adds the codes and causes that an agent before 0.7 does not send.

@@ -1,12 +1,61 @@
-//! `villein why DUTY`: the leaders that a duty has had, and why it has moved.
+//! `villein why DUTY`: the leaders that a duty has had, and why it has moved. It also selects the problems of one duty.
 
+use super::service::OF_WHOLE_HOST;
 use crate::cx::Cx;
 use crate::limits::WHY_DAY;
 use crate::model::leaders::{Move, Table, Term};
+use crate::model::problem::Code;
+use crate::model::problem::row::Subject;
 use crate::model::remedy;
 use villein_core::text::Text;
+use villein_rpc::internal::DutyList;
+use villein_rpc::internal::problems::StatusFault;
 use villein_rpc::response::{Account, Finding, Trace};
-use villein_sorted::internal::StableSort;
+use villein_sorted::internal::{SortedSet, StableSort};
+
+/// The problems that end every lease, although its holder may still be listed.
+const OF_QUORUM: [Code; 3] = [Code::QuorumLost, Code::QuorumBlocked, Code::StoreStopped];
+
+/// Whether a problem names this duty.
+pub fn names_duty(problem: &StatusFault, name: &Text) -> bool {
+    let subject = Code::parse(&problem.code.to_string()).map(|code| code.row().subject);
+    problem.name == *name && matches!(subject, Some(Subject::Duty | Subject::DutyOfHost))
+}
+
+/// The problems of the duty `name`, of its leader and standbys, and of the quorum that it needs, each with its cause.
+pub fn duty_problems(name: &Text, duties: &DutyList, all: &[StatusFault]) -> Vec<StatusFault> {
+    let listed = duties.leases.iter().filter(|duty| duty.name == *name);
+    let hosts: SortedSet<&Text> =
+        listed.flat_map(|duty| duty.holders.iter().map(|holder| &holder.node).chain(&duty.waiting)).collect();
+    let has_addresses = duties.addresses.iter().any(|set| set.duty == *name && !set.ips.is_empty());
+
+    let is_relevant = |problem: &StatusFault| {
+        let is_on_own_host = problem.hosts.iter().any(|host| hosts.contains(&host));
+        match Code::parse(&problem.code.to_string()) {
+            Some(code) if OF_QUORUM.contains(&code) => !duties.without_quorum.contains(name),
+            Some(code) if OF_WHOLE_HOST.contains(&code) => is_on_own_host,
+            // It stands for the failures of all other hosts, which may have been standbys.
+            Some(Code::HostAlone) => true,
+            // The record does not name the site's duty, but only a floating address leads clients to that host.
+            Some(Code::SiteHostFailing) => is_on_own_host && has_addresses,
+            _ => names_duty(problem, name),
+        }
+    };
+
+    let mut selected = SortedSet::new();
+    for (at, problem) in all.iter().enumerate().filter(|(_, problem)| is_relevant(problem)) {
+        selected.insert(at);
+        selected.extend(problem.cause_in(all));
+    }
+
+    // A cause is a position in the list, which is shorter now.
+    let selected: Vec<usize> = selected.into_iter().collect();
+    let renumbered = |problem: &StatusFault| {
+        let cause = problem.cause_in(all).and_then(|at| selected.binary_search(&at).ok());
+        StatusFault { cause: cause.map_or(0, |at| at as u64 + 1), ..problem.clone() }
+    };
+    selected.iter().map(|at| renumbered(&all[*at])).collect()
+}
 
 /// The history of a duty, oldest first; empty if no duty of this name has had a leader.
 pub(crate) fn traces(name: &Text, table: &Table, cx: &Cx<'_>) -> Vec<Trace> {
@@ -55,4 +104,58 @@ pub(super) fn outliers(table: &Table, cx: &Cx<'_>) -> Vec<Finding> {
 fn failovers<'a>(table: &'a Table, cx: &Cx<'_>) -> impl Iterator<Item = Move<'a>> + use<'a> {
     let now = cx.clock.unix_seconds;
     table.moves().filter(move |one| !one.is_planned() && one.to.began.abs_diff(now) < WHY_DAY.as_secs())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use villein_rpc::internal::DutyAddresses;
+    use villein_rpc::response::Duty;
+
+    fn problem(code: Code, name: &str, host: &str) -> StatusFault {
+        let hosts = vec![host.into()];
+        StatusFault { code: code.row().code.into(), name: name.into(), hosts, ..StatusFault::default() }
+    }
+
+    /// `vip` has an address and needs a quorum, and `pair` has neither. Both wait on `lb`.
+    fn duties() -> DutyList {
+        let duty = |name: &str| Duty { name: name.into(), waiting: vec!["lb".into()], ..Duty::default() };
+        let address = DutyAddresses { duty: "vip".into(), hosts: Vec::new(), ips: vec!["10.0.0.1".into()] };
+        DutyList {
+            leases: vec![duty("vip"), duty("pair")],
+            without_quorum: vec!["pair".into()],
+            addresses: vec![address],
+            ..DutyList::default()
+        }
+    }
+
+    #[test]
+    fn duty_problems_of_other_duties_and_hosts_are_omitted() {
+        for (code, name, host, expected) in [
+            (Code::DutyCannotRun, "vip", "other", [1, 0]),
+            (Code::DutySingleVoter, "pair", "lb", [0, 1]),
+            (Code::ServiceDown, "vip", "lb", [0, 0]),
+            (Code::HostUnresponsive, "", "lb", [1, 1]),
+            (Code::HostFailed, "", "other", [0, 0]),
+            (Code::HostAlone, "", "other", [1, 1]),
+            (Code::QuorumLost, "", "other", [1, 0]),
+            (Code::SiteHostFailing, "www", "lb", [1, 0]),
+            (Code::SiteHostFailing, "www", "other", [0, 0]),
+        ] {
+            let all = [problem(code, name, host)];
+            let found = ["vip", "pair"].map(|duty| duty_problems(&duty.into(), &duties(), &all).len());
+            assert_eq!(found, expected, "{code:?} {name} {host}");
+        }
+    }
+
+    #[test]
+    fn duty_problem_with_a_cause_keeps_that_cause() {
+        let all = [
+            problem(Code::ServiceDown, "web", "other"),
+            problem(Code::HostFailed, "", "former"),
+            StatusFault { cause: 2, ..problem(Code::DutyNoStandby, "vip", "former") },
+        ];
+        let found = duty_problems(&"vip".into(), &duties(), &all);
+        assert_eq!(found, [all[1].clone(), StatusFault { cause: 1, ..all[2].clone() }]);
+    }
 }

@@ -8,6 +8,7 @@ mod duty;
 mod service;
 
 pub(crate) use self::duty::traces as duty_traces;
+pub use self::duty::{duty_problems, names_duty};
 pub use self::service::service_problems;
 
 use crate::cx::Cx;

@@ -14,7 +14,7 @@ use villein_rpc::response::Trace;
 use villein_sorted::internal::SortedSet;
 
 /// The problems of a host that take all its instances out of service, or hide the results of their checks.
-const OF_WHOLE_HOST: [Code; 5] =
+pub(super) const OF_WHOLE_HOST: [Code; 5] =
     [Code::HostFailed, Code::HostFlapping, Code::HostUnresponsive, Code::CheckFailing, Code::CheckFlapping];
 
 /// The problems of the service `name`, of its `instances`, and of their containers and hosts.
@@ -33,6 +33,8 @@ pub fn service_problems(name: &[u8], instances: &[Instance<'_>], all: &[StatusFa
             Subject::Container => {
                 problem.hosts.iter().any(|host| ids.contains(&(host, problem.name.as_bytes())))
             }
+            // It stands for the failures of all other hosts.
+            _ if code == Code::HostAlone => instances.iter().any(|one| one.health == Health::Failed),
             _ => OF_WHOLE_HOST.contains(&code) && problem.hosts.iter().any(|host| hosts.contains(&host)),
         };
         if is_relevant {
@@ -139,6 +141,16 @@ mod tests {
     }
 
     #[test]
+    fn service_on_failed_hosts_has_the_problem_of_the_last_host() {
+        let host = provider("+web:80", "");
+        let mut instances: Vec<_> = host.instances().collect();
+        instances[0].health = Health::Failed;
+
+        let alone = StatusFault { code: Code::HostAlone.row().code.into(), ..StatusFault::default() };
+        assert_eq!(service_problems(b"web", &instances, &[alone]).len(), 1);
+    }
+
+    #[test]
     fn service_problems_of_other_services_and_hosts_are_omitted() {
         let host = provider("+web:80", "");
         let instances: Vec<_> = host.instances().collect();
@@ -153,6 +165,7 @@ mod tests {
             (Code::CheckFailing, "web", other, 0),
             (Code::HostFailed, "", own, 1),
             (Code::DutyCannotRun, "web", own, 0),
+            (Code::HostAlone, "", own, 0),
         ] {
             let problem = StatusFault {
                 code: code.row().code.into(),

@@ -36,9 +36,9 @@ pub(super) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
         Format::Json => super::shown(&findings, format, terminal),
         Format::Text if findings.is_empty() => "No exposure was found.\n".to_owned(),
         Format::Text if open.is_empty() => {
-            super::lines(&grouped(&findings), terminal) + "No other exposure was found.\n"
+            super::lines(&grouped(&findings), "", terminal) + "No other exposure was found.\n"
         }
-        Format::Text => super::lines(&grouped(&findings), terminal),
+        Format::Text => super::lines(&grouped(&findings), "", terminal),
     };
     out.write_all(text.as_bytes())?;
 

@@ -1,4 +1,4 @@
-//! Explains a service for `why` and `doctor`: the instances that get no traffic, the problems, and the recent changes.
+//! Explains a service for `why`, `doctor` and `status`: the instances that get no traffic, the problems, and the recent changes.
 //!
 //! It sends only requests that earlier releases know. Invariant: the length of the text does not grow with the service.
 
@@ -12,22 +12,21 @@ use villein_agent::internal::ops::why::service_problems;
 use villein_agent::internal::render::instances::{self, Reasons};
 use villein_agent::internal::text::escape;
 use villein_rpc::internal::FullAccount;
-use villein_rpc::internal::problems::{Finding, Status, StatusFault};
-use villein_rpc::response::Trace;
+use villein_rpc::internal::problems::{Status, StatusFault};
+use villein_rpc::response::{StatusItem, Trace};
 use villein_rpc::{Client, RpcError, Text};
 use villein_sorted::internal::{SortedMap, SortedSet};
 
-use super::{trace_json, trace_line};
+use super::{sections, trace_json};
 use crate::commands::catalog::Catalog;
-use crate::commands::{Format, doctor, members, services, status, warn};
+use crate::commands::{members, services, status, warn};
 use crate::terminal::Terminal;
 
 /// Hosts that are asked for the results of their checks. Each one costs a request.
 const HOSTS_ASKED: usize = 3;
 
-/// Lines of text about the instances of one state, and about changes.
+/// Lines of text about the instances of one state.
 const REASONS_SHOWN: usize = 5;
-const CHANGES_SHOWN: usize = 15;
 
 /// What the agent knows of one service.
 #[derive(Default)]
@@ -114,48 +113,56 @@ impl Explanation {
         self.problems.is_empty() && !self.is_stale
     }
 
-    /// The problems, for the JSON of `doctor`.
-    pub(in crate::commands) fn findings(&self) -> Vec<Finding> {
-        let on_host = |problem: &StatusFault| Finding {
-            node: problem.hosts.first().cloned().unwrap_or_default(),
-            what: format!("{} {}", problem.subject, problem.text).into(),
-            ..finding(problem)
+    pub(in crate::commands) fn has_instances(&self) -> bool {
+        !self.instances.is_empty()
+    }
+
+    pub(in crate::commands) fn problems(&self) -> &[StatusFault] {
+        &self.problems
+    }
+
+    /// Oldest first.
+    pub(in crate::commands) fn changes(&self) -> &[Trace] {
+        self.changes.as_deref().unwrap_or_default()
+    }
+
+    /// Its state as a sentence, which is not escaped.
+    pub(in crate::commands) fn summary(&self) -> String {
+        let healthy = self.instances.iter().filter(|one| one.health.gets_traffic()).count();
+        let (kind, passing) =
+            if self.is_job { ("scheduled job", "checks pass") } else { ("service", "healthy") };
+        format!("{} is a {kind}; {healthy}/{} {passing}.", self.name, self.instances.len())
+    }
+
+    /// The instances for `status`. Those without traffic come first, where a shortened list keeps them.
+    pub(in crate::commands) fn instance_items(&self) -> Vec<StatusItem> {
+        let item = |one: &Row| {
+            let state = one.health.word();
+            let has_reason = !one.why.is_empty() && one.why != state;
+            let text = if has_reason { format!("{state}: {}", one.why) } else { state.to_owned() };
+            StatusItem { name: one.place.clone(), text: text.into(), at: 0 }
         };
-        self.problems.iter().map(on_host).collect()
+        let (healthy, others): (Vec<&Row>, Vec<&Row>) =
+            self.instances.iter().partition(|one| one.health.gets_traffic());
+        others.into_iter().chain(healthy).map(item).collect()
     }
 
     pub(in crate::commands) fn text(&self, terminal: Option<Terminal>) -> String {
-        let total = self.instances.len();
-        let healthy = self.instances.iter().filter(|one| one.health.gets_traffic()).count();
-        let (kind, passing, heading) = if self.is_job {
-            ("scheduled job", "checks pass", "Checks that do not pass")
-        } else {
-            ("service", "healthy", "Out of service")
-        };
-        let mut sections =
-            vec![format!("{} is a {kind}; {healthy}/{total} {passing}.\n", escape::line(&self.name))];
+        let mut sections = vec![escape::line(self.summary().as_bytes()).into_owned() + "\n"];
 
-        if healthy < total {
+        if self.instances.iter().any(|one| !one.health.gets_traffic()) {
+            let heading = if self.is_job { "Checks that do not pass" } else { "Out of service" };
             sections.push(format!("{heading}\n{}\n", self.unavailable(terminal.unwrap_or(Terminal::PLAIN))));
         }
         if !self.problems.is_empty() {
-            let findings: Vec<Finding> = self.problems.iter().map(finding).collect();
-            sections.push(section("Problems", &doctor::shown(&findings, Format::Text, terminal)));
+            sections.push(sections::problems(&self.problems, terminal));
         }
         sections.push(match self.changes.as_deref() {
             None => {
                 "This agent runs an older release. Run 'villein status HOST' for recent changes.\n".to_owned()
             }
             Some([]) => "This agent has recorded no change of its instances.\n".to_owned(),
-            Some(all) => {
-                let omitted = all.len().saturating_sub(CHANGES_SHOWN);
-                let heading = if omitted > 0 {
-                    "Recent changes ('villein why -format=json' has more)"
-                } else {
-                    "Recent changes"
-                };
-                section(heading, &all[omitted..].iter().map(trace_line).collect::<String>())
-            }
+            Some(all) => sections::changes(all),
         });
         sections.join("\n")
     }
@@ -186,7 +193,7 @@ impl Explanation {
 
     /// One line. It begins with the keys that the answer about a member has.
     pub(super) fn json(&self) -> String {
-        let changes = self.changes.as_deref().unwrap_or_default();
+        let changes = self.changes();
         let object = json!({
             "node": self.name.to_string(),
             "status": "service",
@@ -263,15 +270,6 @@ fn last_result(one: Instance<'_>, report: &Status) -> Option<String> {
     let list = report.lists.iter().find(|list| list.title == title::SERVICES)?;
     let line = list.items.iter().find(|item| item.name == *label)?.text.to_string();
     InstanceLine::parse(&line).check.map(str::to_owned)
-}
-
-fn finding(problem: &StatusFault) -> Finding {
-    let StatusFault { weight, subject, text, remedy, code, .. } = problem.clone();
-    Finding { weight, node: subject, what: text, remedy, code }
-}
-
-fn section(heading: &str, body: &str) -> String {
-    [heading, "\n"].into_iter().chain(body.lines().flat_map(|line| ["  ", line, "\n"])).collect()
 }
 
 #[cfg(test)]

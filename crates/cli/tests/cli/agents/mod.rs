@@ -24,5 +24,6 @@ mod revocation;
 mod sd_notify;
 mod security;
 mod startup_transcripts;
+mod subjects;
 mod voters;
 mod why;
