@@ -65,6 +65,12 @@ pub fn run(line: &[OsString]) -> u8 {
         Some((first, words)) if first == commands::lock::HOLD_ADDRESS => {
             return commands::lock::hold_address(words);
         }
+        Some((first, words))
+            if first == commands::complete::COMPLETE
+                && Persona::of(&name.to_string_lossy()) == Persona::Villein =>
+        {
+            return commands::complete::run(words);
+        }
         _ => {}
     }
     let shell = Shell { name: name.to_string_lossy().into_owned() };

@@ -17,6 +17,7 @@ mod agent;
 #[doc(hidden)]
 pub mod args;
 mod commands;
+mod completion;
 mod dispatch;
 mod extra_args;
 #[doc(hidden)]

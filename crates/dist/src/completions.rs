@@ -1,8 +1,11 @@
 //! Shell completions for bash, zsh and fish: clap's generated scripts, adapted to Go's flag syntax.
 //!
 //! The generators write `--flag`, but people type `-flag`. Each script is patched for single dashes, for `-flag=VALUE`
-//! in bash, which splits it into three words, and for flags that require `=`. Invariant: a patch that matches nothing
-//! is an error, so that a change in the generators is noticed.
+//! in bash, which splits it into three words, and for flags that require `=`. The hidden command
+//! `complete-names` supplies the names of hosts, services, duties and problems.
+//!
+//! Invariants: a patch that matches nothing is an error, so that a change in the generators is noticed. No script evaluates a
+//! name, because other hosts choose them.
 
 use crate::surface::{self, Help, VERBS};
 use clap::Command;
@@ -12,7 +15,7 @@ use clap_complete::Shell;
 ///
 /// # Errors
 /// Names the script whose generated text a patch no longer matches.
-pub(crate) fn all(program: &Command) -> Result<[(&'static str, String); 3], String> {
+pub fn all(program: &Command) -> Result<[(&'static str, String); 3], String> {
     let surface = surface::of(program, Help::Short);
     let script = |shell, patch: fn(&str) -> Result<String, String>| {
         let mut text = Vec::new();
@@ -51,8 +54,26 @@ const BASH_VALUES: &str = r#"    prev="$3"
     fi
 "#;
 
+/// `COMP_WORDS` would split an address at its colon. Readline replaces only what follows the last `=` or `:`, which is `$2`.
+const BASH_NAMES: &str = r#"_villein() {
+    local line="${COMP_LINE:0:COMP_POINT}" names name typed
+    IFS=$' \t' read -ra typed <<<"${line}"
+    [[ ${line} == *[[:blank:]] ]] && typed+=("")
+    if names=$(command villein complete-names "${typed[@]:1}" 2>/dev/null); then
+        local kept="${typed[-1]#-*=}"
+        kept="${kept%"$2"}"
+        COMPREPLY=()
+        while IFS= read -r name; do
+            [[ -n ${name} ]] && COMPREPLY+=("${name#"${kept}"}")
+        done <<<"${names}"
+        compopt +o bashdefault +o default 2>/dev/null
+        return 0
+    fi
+"#;
+
 fn bash(text: &str) -> Result<String, String> {
-    let text = replaced(text, "    prev=\"$3\"\n", BASH_VALUES)?;
+    let text = replaced(text, "_villein() {\n", BASH_NAMES)?;
+    let text = replaced(&text, "    prev=\"$3\"\n", BASH_VALUES)?;
     let mut lines = Vec::new();
     for line in text.lines() {
         let body = line.trim_start();
@@ -88,9 +109,19 @@ fn with_values(flags: &str) -> String {
     text
 }
 
+const ZSH_NAMES: &str = r#"_villein() {
+    local names expl
+    if names=$(command villein complete-names "${(@Q)words[2,CURRENT-1]}" "$PREFIX" 2>/dev/null); then
+        compset -P 1 '-*='
+        [[ -n $names ]] && _wanted names expl name compadd -- "${(@f)names}"
+        return
+    fi
+"#;
+
 fn zsh(text: &str) -> Result<String, String> {
+    let text = replaced(text, "_villein() {\n", ZSH_NAMES)?;
     // Stacked letters (-s) would take "-join" for five flags.
-    let text = replaced(text, "(-s -S -C)", "(-S -C)")?;
+    let text = replaced(&text, "(-s -S -C)", "(-S -C)")?;
     let text = replaced(&text, "(-s -C)", "(-C)")?;
     let mut lines = Vec::new();
     for line in text.lines() {
@@ -110,6 +141,19 @@ const FISH_BOOLEAN: &str = " -r -f -a \"false\\t''\ntrue\\t''\"";
 /// Its text for directories, which repeats the flag in `-flag=DIRECTORY`.
 const FISH_DIRECTORIES: &str = " -f -a \"(__fish_complete_directories)\"";
 
+/// Its text after a flag whose value is neither a path nor one of a few choices.
+const FISH_ANY_VALUE: &str = " -r -f";
+
+const FISH_NAMES: &str = r#"
+function __fish_villein_names
+    set -l before (commandline -opc)
+    set -l current (commandline -ct)
+    set -e before[1]
+    command villein complete-names $before "$current" 2>/dev/null
+end
+complete -c villein -a '(__fish_villein_names)'
+"#;
+
 fn fish(text: &str) -> Result<String, String> {
     let text = replaced(text, FISH_DIRECTORIES, " -F")?;
     // A boolean takes a value only after "=", so flag and value are one word.
@@ -121,6 +165,7 @@ fn fish(text: &str) -> Result<String, String> {
         let flag = line.split_once(" -o ").and_then(|(_, rest)| rest.split(' ').next()).unwrap_or_default();
         lines.push(match line.strip_suffix("BOOLEAN") {
             Some(rule) => format!("{}'-{flag}=false'", rule.replacen(&format!(" -o {flag}"), "", 1)),
+            None if line.ends_with(FISH_ANY_VALUE) => line + " -a '(__fish_villein_names)'",
             None => line,
         });
     }
@@ -132,9 +177,9 @@ fn fish(text: &str) -> Result<String, String> {
             format!("__fish_villein_using_subcommand {command}; and not __fish_seen_subcommand_from {verbs}");
         lines.push(format!("complete -c villein -n \"{condition}\" -f -a \"{verbs}\""));
     }
-    let text = replaced(&lines.join("\n"), " -o ", " -o ")?;
+    let text = replaced(&lines.join("\n"), " -o ", " -o ")? + FISH_NAMES;
     // Only these take paths that belong to no flag.
-    Ok(text + "\ncomplete -c villein -n \"not __fish_villein_using_subcommand config replay validate\" -f\n")
+    Ok(text + "complete -c villein -n \"not __fish_villein_using_subcommand config replay validate\" -f\n")
 }
 
 #[cfg(test)]
@@ -167,6 +212,8 @@ mod tests {
         for (line, expected) in [
             ("kv g", "get"),
             ("kv -stale g", "get"),
+            ("kv en", "encrypt"),
+            ("hel", "help"),
             ("kv get g", ""),
             ("kv get --rec", "--recurse"),
             ("voters re", "recover reset"),

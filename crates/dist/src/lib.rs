@@ -16,6 +16,7 @@ mod surface;
 mod tools;
 mod zig;
 
+pub use completions::all as completions;
 pub use distribution::{Contents, archive, documents};
 pub use elf::unmet_requirement;
 pub use package::build as build_package;

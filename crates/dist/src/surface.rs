@@ -42,7 +42,7 @@ pub(crate) const VERBS: &[(&str, &[&str])] = &[
     ("duties", &["move"]),
     ("expel", &["seal", "install", "use", "finish", "cancel"]),
     ("keys", &["rotate"]),
-    ("kv", &["get", "put", "delete", "list", "watch", "export", "import"]),
+    ("kv", &["get", "put", "delete", "list", "watch", "export", "import", "encrypt"]),
     ("voters", &["set", "auto", "dismiss", "recover", "reset"]),
 ];
 
@@ -65,6 +65,10 @@ pub(crate) fn of(program: &Command, help: Help) -> Command {
         .arg(switch("help").long("help").help("List the commands"))
         .arg(switch("version").short('v').help("Print the version"))
         .subcommands(commands.into_iter().map(|command| subcommand(command, help)))
+        // It has no man page of its own.
+        .subcommands(
+            (help == Help::Short).then(|| Command::new("help").about("Explain a command or a problem")),
+        )
 }
 
 fn subcommand(command: &Command, help: Help) -> Command {
@@ -213,6 +217,13 @@ mod tests {
             if in_usage.is_empty() {
                 let notes = command.get_after_help().map(ToString::to_string).unwrap_or_default();
                 assert!(verbs.iter().all(|verb| notes.contains(&format!(" {verb}"))), "{name}");
+
+                let actions = notes.lines().skip_while(|line| *line != "Actions:").skip(1);
+                for action in
+                    actions.map_while(|line| line.strip_prefix("  ")?.split(' ').next()).filter(is_verb)
+                {
+                    assert!(verbs.contains(&action), "{name} {action} is not completed");
+                }
             } else {
                 assert_eq!(in_usage, verbs, "{name}");
             }

@@ -149,7 +149,7 @@ impl Tree {
     }
 
     /// Writes a file, and creates the parent directories.
-    pub(crate) fn put(&self, name: &str, content: impl AsRef<[u8]>, mode: u32) -> Result<(), String> {
+    pub fn put(&self, name: &str, content: impl AsRef<[u8]>, mode: u32) -> Result<(), String> {
         let path = self.root.join(name);
         let dir = path.parent().unwrap_or(&self.root);
         let write = || {

@@ -24,6 +24,7 @@ use crate::args::{RpcArgs, split_tag};
 use crate::terminal::Terminal;
 
 mod catalog;
+pub(crate) mod complete;
 pub(crate) mod compose;
 pub(crate) mod config;
 pub(crate) mod doctor;

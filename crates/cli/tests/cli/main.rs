@@ -18,6 +18,7 @@ macro_rules! agent_tests {
 mod agents;
 mod arguments;
 mod command_line;
+mod completion;
 mod config;
 mod generated_files;
 mod help;

@@ -1,3 +1,4 @@
 //! Tests that need other programs: `cargo xtask test --system`.
 
+mod completions;
 mod packaging;
