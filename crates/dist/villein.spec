@@ -63,6 +63,14 @@ if [ -d /run/systemd/system ]; then
         systemctl try-restart villein.service || true
     fi
 fi
+if [ "$1" = 1 ]; then
+    cat <<'END'
+Villein is installed. To form a cluster, open port 7946 (TCP and UDP) between
+your hosts. Then run 'villein init' on one host, and
+'villein join -token-file=-' on the others.
+See /usr/share/doc/villein/docs/getting-started/form-a-cluster.md
+END
+fi
 
 %preun
 if [ "$1" = 0 ]; then

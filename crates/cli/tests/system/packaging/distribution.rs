@@ -51,13 +51,11 @@ fn rpm_starts_restarts_and_stops_the_service() {
         files([BEFORE_BOOT, ("etc/passwd", "root:x:0:0::/root:/bin/sh\n"), ("etc/group", "root:x:0:\n")]);
     let site = Site::boot_bare("rpm", &[OWN_USR, &dist], vec![("a", blank)]);
     let pid = || site.host("a").setting("MainPID");
-    site.on(
-        "a",
-        "rpm -i --nodeps /dist/*.rpm && id villein && systemctl is-enabled villein-drain && villein init",
-    );
+    site.on("a", "rpm -i --nodeps /dist/*.rpm >/run/first && grep form-a-cluster.md /run/first");
+    site.on("a", "id villein && systemctl is-enabled villein-drain && villein init");
     site.on("a", "villein kv put kept yes && echo // edited >>/etc/villein/agent.json");
     let before = pid();
-    site.on("a", "rpm --reinstall --nodeps /dist/*.rpm && grep edited /etc/villein/agent.json");
+    site.on("a", "rpm --reinstall --nodeps /dist/*.rpm >/run/second && ! grep form-a-cluster.md /run/second");
     site.until("a", "villein kv get kept && systemctl is-enabled villein");
     assert_ne!(pid(), before);
     site.on("a", "rpm -e villein && test ! -e /usr/share/villein -a -e /var/lib/villein/keyring.json");
@@ -80,12 +78,13 @@ fn package_works_on_minimal_debian() {
         mount -t proc proc proc; mount --bind /dev dev
         ip addr add 10.0.0.1/24 dev lo
         echo 'path-exclude /usr/share/doc/*' >etc/dpkg/dpkg.cfg.d/slim
-        chroot . sh -exc 'dpkg -i /villein.deb
+        chroot . sh -exc 'dpkg -i /villein.deb >/first; grep form-a-cluster.md /first
             cp /usr/share/villein/examples/hosts.json /etc/villein
             villein validate /etc/villein
             /etc/init.d/villein start; /etc/init.d/villein reload
             villein members | grep 10.0.0.1
-            dpkg -i /villein.deb; /etc/init.d/villein restart; /etc/init.d/villein status
+            dpkg -i /villein.deb >/second; [ -z "$(grep form-a-cluster.md /second)" ]
+            /etc/init.d/villein restart; /etc/init.d/villein status
             /etc/init.d/villein stop; grep "graceful leave" /var/log/villein.log
             dpkg --purge villein
             [ -z "$(ls -d /etc/villein /var/lib/villein /etc/init.d/villein /usr/share/villein)" ]'
