@@ -32,7 +32,7 @@ pub fn address_lines(duty: &Text, all: &[DutyAddresses]) -> String {
         let ips: Vec<String> = set.ips.iter().map(ToString::to_string).collect();
         let ips = if ips.is_empty() { "none".to_owned() } else { ips.join(", ") };
 
-        let line = format!("Addresses of {duty}{hosts}: {ips}");
+        let line = format!("Addresses of duty {duty}{hosts}: {ips}");
         text.extend([&escape::line(line.as_bytes()), "\n"]);
     }
     text

@@ -43,7 +43,12 @@ impl Comparison<'_> {
 
             let had = named(self.current, &new.name).map(ips).unwrap_or_default();
             for ip in ips(new).into_iter().filter(|ip| !had.contains(ip)) {
-                findings.change(Kind::Address, &ip.to_string(), Action::Added, &format!("to {}", new.name));
+                findings.change(
+                    Kind::Address,
+                    &ip.to_string(),
+                    Action::Added,
+                    &format!("to duty {}", new.name),
+                );
                 self.evaluate_conflict(&new.name, ip, findings, cx);
             }
             self.warn(new, findings, cx);
@@ -85,7 +90,7 @@ impl Comparison<'_> {
             let subject = ip.to_string();
             let heir = successor.filter(|host| self.has_address(&old.name, host, ip, cx));
             if !kept.contains(&ip) {
-                findings.change(Kind::Address, &subject, Action::Removed, &format!("from {name}"));
+                findings.change(Kind::Address, &subject, Action::Removed, &format!("from duty {name}"));
             } else if let Some(host) = heir {
                 findings.change(Kind::Address, &subject, Action::Moved, &format!("to {host}"));
             }

@@ -40,13 +40,13 @@ fn standby_with_another_address_is_shown_and_refuses_a_safe_drain() {
     let Some(mut site) = without_voters("pair-typo") else { return };
     site.elect(Program::Villein.path(), &duty(false));
     for command in ["duties", "why www"] {
-        site.wait_for_output(NEIGHBOUR, command, &format!("Addresses of www: {V4}\n"));
+        site.wait_for_output(NEIGHBOUR, command, &format!("Addresses of duty www: {V4}\n"));
     }
 
     let mut mistyped = duty(false);
     mistyped["addresses"] = json!(["10.61.0.77"]);
     site.reload(SECOND, Some(&mistyped));
-    site.wait_for_output(FIRST, "duties", "Addresses of www on node2: 10.61.0.77\n");
+    site.wait_for_output(FIRST, "duties", "Addresses of duty www on node2: 10.61.0.77\n");
 
     // The standby's guard restarts, and until then the refusal has another reason.
     let refusal = || {

@@ -36,7 +36,7 @@ fn address_without_a_subnet_is_refused_and_the_working_one_stays() {
 #[test]
 fn mistyped_name_of_a_duty_is_refused_and_a_mistyped_standby_gets_a_warning() {
     let Some(site) = Gateways::with_duty("two-names", &duty(V4)) else { return };
-    site.wait_for_output(SECOND, "duties", "Addresses of www");
+    site.wait_for_output(SECOND, "duties", "Addresses of duty www");
     site.configure(SECOND, Some(&json!({"name": "ww", "addresses": [V4]})));
     expect(&site, SECOND, "reload", 1, "10.61.0.100 would be on two hosts");
 
