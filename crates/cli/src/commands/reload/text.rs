@@ -17,7 +17,7 @@ pub(super) fn print(
     let (pending, immediate): (Vec<_>, Vec<_>) = report.settings.iter().partition(|one| one.needs_restart);
     section("Settings", immediate.into_iter().map(setting), out)?;
     section("Changes", report.changes.iter().map(change), out)?;
-    section("Health checks", report.checks.iter().map(check), out)?;
+    section("Health checks", report.checks.iter().map(|one| check(one, report)), out)?;
     for file in report.files.iter().filter(|file| file.has_contents) {
         writeln!(out, "{}", escape::block(diff::unified(file).as_bytes()))?;
     }
@@ -64,8 +64,21 @@ fn change(Change { kind, name, action, note }: &Change) -> String {
     }
 }
 
-fn check(CheckRun { kind, name, has_passed, why }: &CheckRun) -> String {
-    if *has_passed { format!("{kind} {name}: passes") } else { format!("{kind} {name}: fails: {why}") }
+fn check(CheckRun { kind, name, has_passed, why }: &CheckRun, report: &ReloadReport) -> String {
+    if *has_passed {
+        return format!("{kind} {name}: passes");
+    }
+
+    // The program behind a new entry often starts only with this reload, so its failure must not read like an error.
+    let is_new =
+        report.changes.iter().any(|one| one.kind == *kind && one.name == *name && one.action == "added");
+    let is_harmless = is_new && report.harm.iter().all(|harm| harm.subject != *name);
+    let consequence = match kind.as_bytes() {
+        b"duty" if is_harmless => "This host will offer the new duty",
+        b"service" if is_harmless => "The new instance will get traffic",
+        _ => return format!("{kind} {name}: fails: {why}"),
+    };
+    format!("{kind} {name}: does not pass yet: {why}\n{consequence} once the check passes.")
 }
 
 /// `None` for a file of which there is nothing to say.

@@ -102,3 +102,26 @@ fn interrupted_preview_ends_its_health_check_and_applies_nothing() {
     wait_until("the preview has ended", || villein(&host, "reload -dry-run").status == Some(0), String::new);
     assert!(!succeeds(&host, "config").contains("slow"));
 }
+
+#[test]
+fn failing_check_of_a_new_entry_is_not_worded_as_an_error() {
+    let site = Site::new(187);
+    let entries = json!({
+        "services": [{"name": "web", "port": 8080, "check": "false"}, {"name": "api", "port": 1, "check": "false"}],
+        "duties": [
+            {"name": "worker", "run": "sleep 1000", "check": "false", "quorum": false},
+            {"name": "address", "addresses": ["192.0.2.100 dev lo"], "quorum": false},
+        ],
+    });
+    configure(&site.web, &entries);
+
+    let text = villein(&site.web, "reload -dry-run").stdout;
+    for part in [
+        "service web: fails: ",
+        "service api: does not pass yet: ",
+        "duty worker: does not pass yet: exit status 1\n    This host will offer the new duty once",
+        "added (to duty address)",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+}
