@@ -168,7 +168,7 @@ fn remind(args: &DrainArgs, order: &Order, host: &str) -> Reminder {
         Some(findings)
     };
     if !order.off || io::stderr().is_terminal() {
-        return Reminder::new(move || waiting_for(&blockers()?));
+        return Reminder::new(move || waiting_for("Waiting for:", &blockers()?));
     }
 
     // A deployment that ends its drain waits for a broken release until the timeout, and its log must say so.
@@ -176,13 +176,18 @@ fn remind(args: &DrainArgs, order: &Order, host: &str) -> Reminder {
     Reminder::also_in_pipe(move |waited| {
         let mut blockers = blockers()?;
         blockers.retain(|blocker| waited >= USUAL_WAIT || escape::line(&blocker.node) == host);
-        waiting_for(&blockers)
+        // `exec` shows standard error after the result, so the heading must still be true then.
+        let seconds = waited.as_secs();
+        waiting_for(
+            &format!("Note: after {seconds} s, the end of the drain was still waiting for:"),
+            &blockers,
+        )
     })
 }
 
-fn waiting_for(blockers: &[Finding]) -> Option<String> {
+fn waiting_for(heading: &str, blockers: &[Finding]) -> Option<String> {
     let lines: String = blockers.iter().take(REMINDER_LINES).map(line).collect();
-    (!lines.is_empty()).then(|| format!("Waiting for:{lines}"))
+    (!lines.is_empty()).then(|| format!("{heading}{lines}"))
 }
 
 /// An indented line that continues a message.

@@ -126,7 +126,7 @@ fn undrain_in_a_pipe_reports_what_it_waits_for(runtime: Runtime) {
     let said = || host.dir.read("errors");
     wait_until(
         "it names the failing check",
-        || said().starts_with("Waiting for:") && said().contains("service web fails: exit status 1"),
+        || said().starts_with("Note: after ") && said().contains("service web fails: exit status 1"),
         said,
     );
 

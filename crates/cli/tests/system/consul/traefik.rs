@@ -79,7 +79,7 @@ pub(super) fn drain(host: &Host, flags: &str) {
     let printed = villein(host, format!("drain -timeout=3m {flags}").trim_end());
 
     // On a slow machine, the end of a drain says what it waits for.
-    let is_reminder = |line: &str| line == "Waiting for:" || line.starts_with("  ");
+    let is_reminder = |line: &str| line.ends_with("was still waiting for:") || line.starts_with("  ");
     assert!(
         printed.status == Some(0) && printed.stderr.lines().all(is_reminder),
         "drain {flags}: {printed:?}"
