@@ -71,7 +71,7 @@ pub(crate) fn init(args: &InitArgs, out: &mut impl Write) -> Outcome {
             enrollment::addresses(&token)
         ));
     }
-    writeln!(out, "{token}")?;
+    token::print(&token, out)?;
     succeed(args.detailed_exitcode && is_new)
 }
 

@@ -12,6 +12,7 @@ use std::process::Command;
 
 agent_tests! {
     init_and_a_join_without_the_token_give_hints_on_stderr,
+    token_for_localhost_comes_with_a_warning,
     joined_host_keeps_its_process_and_rejoins_after_a_leave,
     pasted_token_is_hidden_and_the_terminal_is_restored,
     stale_token_is_replaced_by_a_fresh_one,
@@ -54,11 +55,21 @@ fn wait_for_pair(host: &Host) {
     first("both hosts answer", || villein(host, "keys -list"), |printed| printed.stdout.contains("[2/2]"));
 }
 
+fn token_for_localhost_comes_with_a_warning(runtime: Runtime) {
+    let alone = host(runtime, 47, 1, json!({"bind": "127.0.0.1:0"}));
+    for command in ["init", "token"] {
+        let printed = villein(&alone, command);
+        assert_prints(&printed, 0, "villein-join-");
+        assert!(printed.stderr.contains("no other host can join with it"), "{printed:?}");
+    }
+}
+
 fn init_and_a_join_without_the_token_give_hints_on_stderr(runtime: Runtime) {
     let [founder, new] = [1, 2].map(|number| host(runtime, 42, number, json!({})));
     let init = villein(&founder, "init");
     assert!(init.stderr.contains(&format!("Web UI: http://{}:7380/\n", founder.ip)), "{init:?}");
     assert_eq!(init.stdout, succeeds(&founder, "token"));
+    assert!(!init.stderr.contains("Warning"), "{init:?}");
 
     for (from, to, cause) in
         [(&new, &founder, "this host has no key"), (&founder, &new, "the other host has no key")]
