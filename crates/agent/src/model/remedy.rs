@@ -106,7 +106,7 @@ remedies! {
     own_certificate() = "install a renewed certificate on that host, and run 'villein reload' there";
     checked_certificate() = "renew the certificate of the server that the check connects to, and reload that server; 'villein config' on that host shows the check's URL";
     site_certificate() = "renew the certificate on the site's load balancers, and reload them; 'villein duties' lists their hosts";
-    lost_address() = "see 'ip address'; if the change is permanent, replace the old address in 'bind' and 'advertise', and run 'systemctl restart villein'";
+    lost_address() = "see 'ip address'; if the change is permanent, correct any 'bind' or 'advertise' that names the old address, and run 'systemctl restart villein'";
     rejoining() = "wait some seconds, and run 'villein status' again";
     lost_tcp() = "allow TCP to the gossip port in the firewalls; 'villein doctor' on that host finds the blocked direction, and 'villein status' on another one shows the cluster";
     minority() = "run 'villein status' on one of those hosts; if it is up, this host is in a minority partition";

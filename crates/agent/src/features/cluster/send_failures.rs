@@ -75,8 +75,8 @@ impl SendFailures {
     pub(crate) fn on_address_lost(&mut self, lost: IpAddr, now: Option<IpAddr>, cx: &mut Cx<'_>) {
         let Some(now) = now else {
             let text = format!(
-                "this host no longer has its advertised address {lost}; if the change is permanent, replace the old \
-                 address in -bind and -advertise, and restart the agent"
+                "this host no longer has its advertised address {lost}; if the address returns, the agent goes on; \
+                 otherwise restart the agent, after you have corrected any 'bind' or 'advertise' that names the address"
             );
             return cx.log(Level::Warn, "agent", &text);
         };

@@ -95,6 +95,7 @@ fn running_agent_follows_an_address_change() {
     let bound = hosts.start("node2", SMOL, &["-iface=eth0", "-join=10.60.0.11"]);
     change_address(&hosts, "10.60.0.42", "10.60.0.52");
     bound.wait_for("[WARN] agent: this host no longer has its advertised address 10.60.0.42");
+    bound.wait_for("after you have corrected any 'bind' or 'advertise' that names the address");
 }
 
 /// The cable of one host is pulled, while the others live on.
