@@ -13,6 +13,9 @@ const CUT_OFF: &str = "the connection was closed in the middle of the response";
 pub(crate) const LACKING_START: &str = "the response has the status ";
 pub(crate) const LACKING_END: &str = ", and lacks the text of 'contains'";
 
+/// What follows that output if the body has a `Content-Encoding`.
+pub(crate) const COMPRESSED: &str = "; its body is compressed";
+
 /// What precedes the target of a redirect, which ends the reason of a failure.
 pub(crate) const REDIRECTS_TO: &str = "; it redirects to ";
 
@@ -46,6 +49,7 @@ pub struct ResponseReader {
     is_head: bool,
     length: Option<u64>,
     is_chunked: bool,
+    is_compressed: bool,
     total: usize,
     search: Option<Box<Search>>,
 }
@@ -144,7 +148,8 @@ impl ResponseReader {
             Part::Done | Part::UntilClose => match status(&self.status_line) {
                 Some(code) if self.search.is_some_and(|search| !search.is_found()) => {
                     let redirect = redirect_note(&self.status_line, &self.location);
-                    Err(format!("{LACKING_START}{code}{LACKING_END}{redirect}"))
+                    let compressed = if self.is_compressed { COMPRESSED } else { "" };
+                    Err(format!("{LACKING_START}{code}{LACKING_END}{compressed}{redirect}"))
                 }
                 _ => Ok(self.status_line),
             },
@@ -160,6 +165,7 @@ impl ResponseReader {
         match self.part {
             Part::StatusLine => {
                 (self.status_line, self.length, self.is_chunked) = (line.to_vec(), None, false);
+                self.is_compressed = false;
                 if status(line).is_some() { Part::Headers } else { Part::Done }
             }
             Part::Headers if line.is_empty() => self.body(),
@@ -187,6 +193,9 @@ impl ResponseReader {
         match line.split_once(':') {
             Some(("content-length", value)) => self.length = value.trim().parse().ok(),
             Some(("transfer-encoding", value)) => self.is_chunked = value.ends_with("chunked"),
+            Some(("content-encoding", value)) => {
+                self.is_compressed = !matches!(value.trim(), "" | "identity")
+            }
             _ => {}
         }
         Part::Headers

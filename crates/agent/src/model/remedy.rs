@@ -171,6 +171,7 @@ remedies! {
     refusing_site(status) = "if the status {status} is intended, add it to the site check's \"statuses\"; otherwise correct the path in \"check\", or the Host or credentials in \"headers\"; then run 'villein reload'";
     erring_site() = "a load balancer or a backend reports an error: 'villein services' shows whether backends are healthy; if they are, read the load balancer's configuration and log, especially its own health checks";
     site_without_text() = "fetch the page with 'curl -i' and the check's URL; if it is the right page, correct \"contains\" in the site check and run 'villein reload'; otherwise another server or virtual host answers";
+    compressed_site() = "checks do not decompress a body; set Accept-Encoding to \"identity\" in the site check's \"headers\", or check a page that is not compressed; then run 'villein reload'";
     site_with_tls_error() = "look at the certificate with 'curl -v' and the check's URL; renew it, or name it with Host in the site check's \"headers\", or set \"tls_skip_verify\"; after an edit, run 'villein reload'";
     unresolved_site(name) = "try 'getent hosts {name}' on the host that checks, and repair that name in DNS or in the site check's \"check\"";
     silent_site() = "on its load balancers, look at the firewall ('nft list ruleset'), the addresses ('ip address') and the load; 'villein duties' shows the leader";

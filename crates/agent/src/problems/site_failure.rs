@@ -4,7 +4,7 @@
 //! Invariant: the kind decides nothing but the remedy, and an unknown text gets the general one.
 
 use crate::config::entry::check::{CheckRule, Method};
-use crate::io::http_response::{LACKING_END, LACKING_START, REDIRECTS_TO};
+use crate::io::http_response::{COMPRESSED, LACKING_END, LACKING_START, REDIRECTS_TO};
 use crate::io::probe::PROBE_REFUSED;
 use crate::model::remedy::{self, Remedy};
 
@@ -16,6 +16,7 @@ enum Failure<'a> {
     /// The check does not accept this status.
     Status(u16),
     MissingText,
+    CompressedText,
     Tls,
     Lookup,
     Refused,
@@ -37,6 +38,7 @@ pub(crate) fn remedy(rule: &CheckRule, why: &str, answering_duty: Option<&[u8]>)
         (Failure::Status(500..), _) => remedy::erring_site(),
         (Failure::Status(status), _) => remedy::refusing_site(status),
         (Failure::MissingText, _) => remedy::site_without_text(),
+        (Failure::CompressedText, _) => remedy::compressed_site(),
         (Failure::Tls, _) => remedy::site_with_tls_error(),
         (Failure::Lookup, _) => remedy::unresolved_site(remedy::argument(url.host.as_bytes())),
         (Failure::Silence, None) => remedy::silent_site(),
@@ -52,8 +54,9 @@ impl<'a> Failure<'a> {
         {
             return match why.rsplit_once(REDIRECTS_TO) {
                 Some((_, target)) if (300..400).contains(&status) => Failure::Redirect { target },
-                _ if why.contains(LACKING_END) && http.accepts(status) => Failure::MissingText,
-                _ => Failure::Status(status),
+                _ if !why.contains(LACKING_END) || !http.accepts(status) => Failure::Status(status),
+                _ if why.contains(COMPRESSED) => Failure::CompressedText,
+                _ => Failure::MissingText,
             };
         }
 
@@ -109,6 +112,8 @@ mod tests {
             ("503 Service Unavailable", None, "'villein services' shows whether backends"),
             (&lacking("503 Busy"), None, "'villein services' shows whether backends"),
             (&lacking("200 OK"), None, "correct \"contains\""),
+            (&lacking("200 OK\r\nContent-Encoding: identity"), None, "correct \"contains\""),
+            (&lacking("200 OK\r\nContent-Encoding: gzip"), None, "checks do not decompress"),
             ("TLS: the server's certificate has expired; renew it", None, "tls_skip_verify"),
             ("lookup www.example: no such host", None, "'getent hosts www.example'"),
             ("192.0.2.1:80: connection refused", None, "compare 'ss -lntp'"),

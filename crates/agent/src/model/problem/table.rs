@@ -246,7 +246,8 @@ problems! {
     "Sites" {
         /// A [site check](../guides/site-checks.md) fails. This is a warning while it fails only intermittently.
         SiteDown = "site-down": Critical | Warning, SITE, Site,
-            [failing_site, redirecting_site, refusing_site, erring_site, site_without_text, site_with_tls_error, unresolved_site, silent_site, unreachable_site_address],
+            [failing_site, redirecting_site, refusing_site, erring_site, site_without_text, compressed_site, site_with_tls_error,
+                unresolved_site, silent_site, unreachable_site_address],
             scope: Cluster, maintenance: Never, repair: Repair::SiteAnswers;
         /// A site answers at its address, but not on one host of its duty. A failover to that host would take the site down.
         SiteHostFailing = "site-host-failing": Warning, SITE, Site, [failing_site_host],
