@@ -9,7 +9,7 @@ use crate::model::contact::StaleReason;
 use crate::model::drain::DRAINED;
 use crate::model::out_of_service::{self, OutOfService};
 use crate::model::presence::Presence;
-use crate::model::problem::{Age, Code, Placed, Problem, Severity, counted, folded, kind, listed};
+use crate::model::problem::{Age, Code, Placed, Problem, folded, kind, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::service::{self, Health, ServiceName, endpoint};
 use crate::model::status_items::{self, OutOfServiceLine, item, title};
@@ -58,10 +58,7 @@ pub(super) fn of_cluster(
     let explainer = Explainer::new(&services, gathered, view, cx);
     let members = hosts.iter().filter_map(|host| cx.node.member(host.name));
     let (faults, notes) = problem_lines(findings, members, &explainer, cx);
-    let severity = |fault: &StatusFault| {
-        if fault.weight == Severity::Critical.word() { Severity::Critical } else { Severity::Warning }
-    };
-    let problems = counted(faults.iter().filter(|fault| fault.cause == 0).map(severity));
+    let problems = lines::count_problems(&faults);
     let (verdict, headline) = match cx.stale {
         Some(stale) => (verdict::UNSURE, unsure(stale, view, cx)),
         None if awaits_store && faults.is_empty() => (verdict::UNSURE, STORE_UNCONFIRMED.to_owned()),
