@@ -1,7 +1,7 @@
 //! The sites in the cluster's status, each with its result at its address and on each host of its duty.
 //!
 //! Reports do not name the duty of a site check. So an agent that lacks the check infers the duty from the hosts that were requested.
-//! Invariant: that guess decides only where a result is shown, and never whether it is a problem.
+//! Invariant: that guess decides only under which duty a result is shown, and never whether it is a problem.
 
 use crate::cx::Cx;
 use crate::limits::SITE_HOSTS;

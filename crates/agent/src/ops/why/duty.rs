@@ -9,7 +9,7 @@ use crate::model::problem::row::Subject;
 use crate::model::remedy;
 use villein_core::text::Text;
 use villein_rpc::internal::DutyList;
-use villein_rpc::internal::problems::StatusFault;
+use villein_rpc::internal::problems::{Status, StatusFault};
 use villein_rpc::response::{Account, Finding, Trace};
 use villein_sorted::internal::{SortedSet, StableSort};
 
@@ -22,8 +22,9 @@ pub fn names_duty(problem: &StatusFault, name: &Text) -> bool {
     problem.name == *name && matches!(subject, Some(Subject::Duty | Subject::DutyOfHost))
 }
 
-/// The problems of the duty `name`, of its leader and standbys, and of the quorum that it needs, each with its cause.
-pub fn duty_problems(name: &Text, duties: &DutyList, all: &[StatusFault]) -> Vec<StatusFault> {
+/// The problems of the duty `name`, of its leader and standbys, of its sites, and of the quorum that it needs, each with its cause.
+pub fn duty_problems(name: &Text, duties: &DutyList, cluster: &Status) -> Vec<StatusFault> {
+    let all = &cluster.faults;
     let listed = duties.leases.iter().filter(|duty| duty.name == *name);
     let hosts: SortedSet<&Text> =
         listed.flat_map(|duty| duty.holders.iter().map(|holder| &holder.node).chain(&duty.waiting)).collect();
@@ -36,8 +37,11 @@ pub fn duty_problems(name: &Text, duties: &DutyList, all: &[StatusFault]) -> Vec
             Some(code) if OF_WHOLE_HOST.contains(&code) => is_on_own_host,
             // It stands for the failures of all other hosts, which may have been standbys.
             Some(Code::HostAlone) => true,
-            // The record does not name the site's duty, but only a floating address leads clients to that host.
-            Some(Code::SiteHostFailing) => is_on_own_host && has_addresses,
+            // An agent before 0.9 does not name the site's duty, but only a floating address leads clients to that host.
+            Some(Code::SiteHostFailing) if cluster.sites.is_empty() => is_on_own_host && has_addresses,
+            Some(Code::SiteDown | Code::SiteHostFailing) => {
+                cluster.sites.iter().any(|site| site.name == problem.name && site.duties.contains(name))
+            }
             _ => names_duty(problem, name),
         }
     };
@@ -110,6 +114,7 @@ fn failovers<'a>(table: &'a Table, cx: &Cx<'_>) -> impl Iterator<Item = Move<'a>
 mod tests {
     use super::*;
     use villein_rpc::internal::DutyAddresses;
+    use villein_rpc::internal::problems::SiteStatus;
     use villein_rpc::response::Duty;
 
     fn problem(code: Code, name: &str, host: &str) -> StatusFault {
@@ -129,6 +134,11 @@ mod tests {
         }
     }
 
+    /// The number of problems of `vip` and of `pair`.
+    fn counts(cluster: &Status) -> [usize; 2] {
+        ["vip", "pair"].map(|duty| duty_problems(&duty.into(), &duties(), cluster).len())
+    }
+
     #[test]
     fn duty_problems_of_other_duties_and_hosts_are_omitted() {
         for (code, name, host, expected) in [
@@ -142,9 +152,23 @@ mod tests {
             (Code::SiteHostFailing, "www", "lb", [1, 0]),
             (Code::SiteHostFailing, "www", "other", [0, 0]),
         ] {
-            let all = [problem(code, name, host)];
-            let found = ["vip", "pair"].map(|duty| duty_problems(&duty.into(), &duties(), &all).len());
-            assert_eq!(found, expected, "{code:?} {name} {host}");
+            let cluster = Status { faults: vec![problem(code, name, host)], ..Status::default() };
+            assert_eq!(counts(&cluster), expected, "{code:?} {name} {host}");
+        }
+    }
+
+    #[test]
+    fn problems_of_a_site_belong_to_the_duty_that_serves_it() {
+        let site = SiteStatus { name: "www".into(), duties: vec!["pair".into()], ..SiteStatus::default() };
+        for code in [Code::SiteDown, Code::SiteHostFailing] {
+            for (name, expected) in [("www", [0, 1]), ("shop", [0, 0])] {
+                let (faults, sites) = (vec![problem(code, name, "lb")], vec![site.clone()]);
+                assert_eq!(
+                    counts(&Status { faults, sites, ..Status::default() }),
+                    expected,
+                    "{code:?} {name}"
+                );
+            }
         }
     }
 
@@ -155,7 +179,8 @@ mod tests {
             problem(Code::HostFailed, "", "former"),
             StatusFault { cause: 2, ..problem(Code::DutyNoStandby, "vip", "former") },
         ];
-        let found = duty_problems(&"vip".into(), &duties(), &all);
+        let cluster = Status { faults: all.to_vec(), ..Status::default() };
+        let found = duty_problems(&"vip".into(), &duties(), &cluster);
         assert_eq!(found, [all[1].clone(), StatusFault { cause: 1, ..all[2].clone() }]);
     }
 }

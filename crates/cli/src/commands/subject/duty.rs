@@ -53,7 +53,7 @@ impl DutyState {
             lease,
             is_lock: duties.locks.contains(name),
             addresses: duties.addresses.iter().filter(|set| set.duty == *name).cloned().collect(),
-            problems: duty_problems(name, &duties, &cluster.faults),
+            problems: duty_problems(name, &duties, cluster),
             history: if has_history { account.traces.clone() } else { Vec::new() },
         }))
     }
