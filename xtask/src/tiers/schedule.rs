@@ -38,6 +38,7 @@ const QUIET: &[&str] = &[
 const LONG: &[&str] = &[
     "docker::agent_image::containers_and_host_form_a_cluster",
     "docker::compose::differential",
+    "packaging::paths::guides_on_booted_hosts_print_what_they_show",
     "packaging::distribution::package_works_on_minimal_debian",
     "consul::linearizability",
     "docker::compose::daemon",

@@ -97,7 +97,7 @@ impl Images {
     }
 
     /// The directory with the files of the plain image.
-    pub(super) fn root(&self) -> PathBuf {
+    pub(crate) fn root(&self) -> PathBuf {
         self.dir.path("root")
     }
 

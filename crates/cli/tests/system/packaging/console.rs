@@ -3,10 +3,12 @@
 //! Times, IDs and the width of columns may differ, and a line with only `…` stands for any lines. The shell is the first
 //! process of its own PID namespace, so everything that a page starts ends with it.
 
+use crate::harness::shells::quoted;
 use crate::support::{PATIENCE, Program, TempDir};
 use std::fs::{self, Permissions};
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -19,9 +21,35 @@ pub(super) const ROOT: &str = "";
 const SETUP: &str = r#"ip link set lo up && mount -t tmpfs run /run && mkdir -m 755 /run/bin &&
 touch /run/bin/villein && mount --bind "$0" /run/bin/villein && exec $1 bash"#;
 
-struct Step {
-    command: String,
+/// A command of a page, with the output that the page shows.
+pub(super) struct Step {
+    /// Empty if the prompt names no host.
+    pub(super) host: String,
+    /// Whether the prompt ends with `#` instead of `$`.
+    pub(super) is_root: bool,
+    pub(super) command: String,
     output: Vec<String>,
+}
+
+impl Step {
+    /// Whether the page agrees with this output. Pages omit the output of a command if only its success matters.
+    pub(super) fn allows(&self, printed: &str) -> bool {
+        self.output.is_empty() || matches(&self.output, &lines(printed))
+    }
+
+    /// The command for a [`Console`], in which the shell function `on` reaches a host.
+    fn script(&self) -> String {
+        if self.host.is_empty() {
+            self.command.clone()
+        } else {
+            format!("on {} bash -c {}", self.host, quoted(&self.command))
+        }
+    }
+}
+
+pub(super) fn page(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path))
+        .expect("the page exists")
 }
 
 /// The text of each fenced block in this language.
@@ -30,16 +58,16 @@ pub(super) fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     fenced.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
 }
 
-/// A command follows `$ `, or `HOST# ` for the shell function `on`. A backslash continues it on the next line.
-fn steps(block: &str) -> Vec<Step> {
+/// A command follows `$ ` or `# `, with or without a host's name before it. A backslash continues it on the next line.
+pub(super) fn steps(block: &str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     for line in block.replace("\\\n", "").lines() {
         let (prompt, rest) = line.split_once(' ').unwrap_or_default();
-        if prompt == "$" {
-            steps.push(Step { command: rest.to_owned(), output: Vec::new() });
-        } else if let Some(host) = prompt.strip_suffix('#') {
-            let quoted = rest.replace('\'', r"'\''");
-            steps.push(Step { command: format!("on {host} bash -c '{quoted}'"), output: Vec::new() });
+        // After a prompt with a host, a line that begins with `#` is a comment in the file that the command prints.
+        let is_comment = prompt == "#" && steps.last().is_some_and(|step| !step.host.is_empty());
+        if let Some(host) = prompt.strip_suffix(['$', '#']).filter(|_| !is_comment) {
+            let (host, command) = (host.to_owned(), rest.to_owned());
+            steps.push(Step { host, is_root: prompt.ends_with('#'), command, output: Vec::new() });
         } else {
             steps.last_mut().expect("a block begins with a command").output.push(normalise(line));
         }
@@ -114,7 +142,7 @@ impl Console {
     }
 
     /// Returns whether the command succeeded, and both its streams.
-    fn execute(&mut self, command: &str) -> (bool, String) {
+    pub(super) fn execute(&mut self, command: &str) -> (bool, String) {
         // Each command has files of its own, because a background job keeps them open.
         self.typed += 1;
         let [output, status] = ["output", "status"].map(|name| format!(".{name}{}", self.typed));
@@ -142,10 +170,15 @@ impl Console {
         assert!(succeeded, "{script}\n{printed}");
     }
 
+    /// Waits where a page says that a result takes a moment.
+    pub(super) fn await_success(&mut self, command: &str) {
+        self.run(&format!("until {command}; do sleep 0.5; done"));
+    }
+
     /// Runs all commands of a block at once, without a pause or a second attempt. They must print what the block shows.
     pub(super) fn paste(&mut self, block: &str) {
         let steps = steps(block);
-        let script: Vec<&str> = steps.iter().map(|step| step.command.as_str()).collect();
+        let script: Vec<String> = steps.iter().map(Step::script).collect();
         let expected: Vec<String> = steps.iter().flat_map(|step| step.output.clone()).collect();
 
         let (_, printed) = self.execute(&script.join("\n"));

@@ -1,9 +1,7 @@
-//! Pastes the blocks of the README, the quick start and the first pages of the paths whole, as those pages have them.
+//! Pastes the blocks of the README, the quick start and the guides to members and events whole, as those pages have them.
 
-use super::console::{Console, ROOT, UNPRIVILEGED, blocks};
+use super::console::{Console, ROOT, UNPRIVILEGED, blocks, page};
 use crate::harness::namespaces::can_run;
-use std::fs;
-use std::path::Path;
 
 const PROGRAMS: [(&str, &str); 3] = [("python3", "python3"), ("dig", "dnsutils"), ("setpriv", "util-linux")];
 
@@ -17,11 +15,6 @@ until on lb2 villein voters | grep -q 'tolerates 1 failure'; do sleep 0.5; done 
 offer_address lb1 &&
 until on lb2 villein duties | grep -q '^vip *lb1 '; do sleep 0.5; done &&
 offer_address lb2";
-
-fn page(path: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path))
-        .expect("the page exists")
-}
 
 /// All `console` blocks but those that build Villein.
 fn sessions(page: &str) -> Vec<&str> {
@@ -95,11 +88,6 @@ fn host_sessions(page: &str) -> Vec<String> {
     sessions.map(|block| block.lines().map(localize).collect::<Vec<_>>().join("\n")).collect()
 }
 
-/// Waits where a page says that a result takes a moment.
-fn await_success(console: &mut Console, command: &str) {
-    console.run(&format!("until {command}; do sleep 0.5; done"));
-}
-
 /// Follows "Form a cluster". The token goes through a file, where a reader pastes it.
 fn form_cluster() -> Console {
     let sessions = host_sessions(&page("docs/getting-started/form-a-cluster.md"));
@@ -111,7 +99,7 @@ fn form_cluster() -> Console {
     console.paste(&init.replace("villein init", "villein init | tee token"));
     console.paste(&join.replace("-token-file=-", "-token-file=token"));
     console.paste(members);
-    await_success(&mut console, "on web1 villein voters | grep -q 'tolerates 1 failure'");
+    console.await_success("on web1 villein voters | grep -q 'tolerates 1 failure'");
     console.paste(voters);
     console
 }
@@ -129,7 +117,7 @@ fn guides_to_members_and_events_print_what_they_show() {
     };
     console.paste(handler);
     console.paste(event);
-    await_success(&mut console, "test -s /run/release");
+    console.await_success("test -s /run/release");
     console.paste(result);
     console.paste(responder);
     console.paste(query);
@@ -141,48 +129,11 @@ fn guides_to_members_and_events_print_what_they_show() {
     };
     console.paste(list);
     console.paste(tag);
-    await_success(&mut console, "on web1 villein members | grep -q role=db");
+    console.await_success("on web1 villein members | grep -q role=db");
     console.paste(select);
     console.run(&format!("cat >web1/etc/gone.sh <<'EOF'\n{}EOF", blocks(&guide, "sh").concat()));
     console.paste(handler);
     console.paste(leave);
-    await_success(&mut console, "test -s /run/gone.log");
+    console.await_success("test -s /run/gone.log");
     console.paste(result);
-}
-
-#[test]
-fn guides_to_a_service_and_an_address_print_what_they_show() {
-    if !can_run(&[("busybox", "busybox-static")]) {
-        return;
-    }
-    let mut console = form_cluster();
-    let install = |host: &str, name: &str, guide: &str| {
-        let file = blocks(guide, "json").concat();
-        format!("cat >{host}/etc/{name}.json <<'EOF'\n{file}EOF\non {host} villein reload")
-    };
-
-    let guide = page("docs/guides/service-discovery.md");
-    let sessions = host_sessions(&guide);
-    let [healthy, failing] = &sessions[..] else { panic!("each session needs a test") };
-    console.run("mkdir www && echo ok >www/health");
-    for host in ["web1", "web2"] {
-        console.run(&format!("ip netns exec {host} busybox httpd -f -p 8080 -h www & {host}=$!; disown"));
-        console.run(&install(host, "web", &guide));
-    }
-    console.run("on web3 villein wait -service=web -count=2");
-    console.paste(healthy);
-    console.run("kill $web2");
-    await_success(&mut console, "on web3 villein services web | grep -q out:");
-    console.paste(failing);
-
-    let guide = page("docs/guides/floating-address.md");
-    let sessions = host_sessions(&guide);
-    let [list, failover] = &sessions[..] else { panic!("each session needs a test") };
-    console.run(&install("web1", "address", &guide));
-    await_success(&mut console, "on web1 villein duties | grep -q '^address *web1 '");
-    console.run(&install("web2", "address", &guide));
-    await_success(&mut console, "on web1 villein duties | grep -q 'waiting: web2'");
-    console.paste(list);
-    console.paste(failover);
-    await_success(&mut console, "ip -n web2 address | grep -q 10.0.0.100");
 }

@@ -16,7 +16,7 @@ const WEB: [&str; 3] = ["web1", "web2", "web3"];
 const CLIENT: &str = "/tmp/client";
 
 /// What the tutorial needs of a fresh Debian's `/etc`. The packages add their own accounts.
-const DEBIAN: [(&str, &str); 3] = [
+pub(super) const DEBIAN: [(&str, &str); 3] = [
     ("etc/passwd", "root:x:0:0::/:/bin/sh\nwww-data:x:33:33::/:/usr/sbin/nologin\n"),
     ("etc/group", "root:x:0:\nwww-data:x:33:\n"),
     ("etc/default/locale", ""),

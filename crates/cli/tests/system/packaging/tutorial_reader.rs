@@ -67,7 +67,7 @@ pub(crate) fn steps() -> VecDeque<Step> {
 }
 
 /// Returns the script that replaces `apt install` with these arguments.
-fn installation(packages: &str) -> String {
+pub(super) fn installation(packages: &str) -> String {
     let mut scripts = vec!["set -e"];
     for package in packages.split(' ') {
         match package {
