@@ -67,9 +67,18 @@ impl Cluster {
         for step in steps {
             self.type_on(host, step, 0);
         }
+        self.site.until("web3", &connect);
+
+        // `join` may succeed with UDP closed, because a stateful firewall takes its datagrams for replies to the host's own.
+        let received = || self.site.on(host, "grep '^Udp: [0-9]' /proc/net/snmp | cut -d' ' -f2");
+        let before = received();
+        let is_open = || {
+            self.site.on("web3", &format!("bash -c 'echo >/dev/udp/{}/7946'", self.address(host)));
+            received() != before
+        };
+        wait_until(&format!("{firewall} lets a datagram in"), is_open, received);
     }
 
-    /// `join` tests TCP and UDP in both directions, so it would print more than the page shows if a port were closed.
     fn join(&self, mut guide: Guide) {
         let printed = self.follow(&guide.next("villein init"));
         let token = printed.lines().last().expect("it prints the token");
