@@ -72,7 +72,7 @@ fn number_that_selects_nothing_is_refused() {
 
 #[test]
 #[ignore = "slow"]
-fn pass_says_that_the_chosen_rule_never_applied() {
+fn pass_reports_that_the_chosen_rule_never_applied() {
     let printed = result("agents --seeds=1 --only=0 --ending=brief --rule=ReloadIsTrue");
     let caveats = "only ReloadIsTrue was checked\nReloadIsTrue applied in no world";
     assert!(printed.ends_with(caveats), "{printed}");
