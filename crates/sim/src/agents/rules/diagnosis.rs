@@ -44,12 +44,15 @@ impl Problem {
         })
     }
 
-    /// An agent in Serf's dialect can neither ask others nor be asked.
+    /// An agent in Serf's dialect can neither ask others nor be asked, and nobody asks a host that is believed to have left.
     fn is_known_to(self, host: &SiteHost, world: &SiteWorld<'_>) -> bool {
         match self {
             Problem::Isolated(id) | Problem::SiteDown(id) => host.id == id,
             Problem::Unserved(id) | Problem::Outdated(id) => {
-                let is_asked = !host.role.speaks_serf && !world.hosts[id.index()].role.speaks_serf;
+                let other = &world.hosts[id.index()];
+                let is_asked = !host.role.speaks_serf
+                    && !other.role.speaks_serf
+                    && !other.history.has_returned_unnoticed();
                 host.id == id || is_asked && !world.env.truth.has_removed(host.id, id, world.now)
             }
             // Without a store, only the hosts with the duty have the list of voters.

@@ -42,6 +42,8 @@ pub(in crate::agents) struct History {
     left_until: Instant,
     /// Whether its agent has started after a boot or a leave, so that no stored result of a check counts.
     pub(in crate::agents) is_fresh: bool,
+    /// Whether the last of its earlier agents that has reached another host has announced a leave or a shutdown.
+    follows_leave: bool,
     /// Whether these operations have ever happened to it.
     pub(in crate::agents) has_stepped_clock: bool,
     pub(in crate::agents) has_frozen: bool,
@@ -74,6 +76,8 @@ impl Absence {
 
 impl History {
     pub(in crate::agents) fn on_start(&mut self, has_blank_disk: bool) {
+        self.follows_leave = self.absence.as_ref().is_some_and(|absence| absence.end == End::Leave)
+            || self.has_returned_unnoticed();
         let witnesses = self
             .absence
             .take()
@@ -113,6 +117,11 @@ impl History {
         if self.heard.get(&from).is_none_or(|(known, _)| *known != run) {
             self.heard.insert(from, (run, now));
         }
+    }
+
+    /// Whether the others must still believe that it is away by its own will, because it has reached none of them since.
+    pub(in crate::agents) fn has_returned_unnoticed(&self) -> bool {
+        self.follows_leave && self.heard.is_empty()
     }
 
     /// Whether its present agent has had a packet from another host.
