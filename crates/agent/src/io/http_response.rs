@@ -194,7 +194,7 @@ impl ResponseReader {
             Some(("content-length", value)) => self.length = value.trim().parse().ok(),
             Some(("transfer-encoding", value)) => self.is_chunked = value.ends_with("chunked"),
             Some(("content-encoding", value)) => {
-                self.is_compressed = !matches!(value.trim(), "" | "identity")
+                self.is_compressed = !matches!(value.trim(), "" | "identity");
             }
             _ => {}
         }
