@@ -1,4 +1,3 @@
 //! Tests that need other programs: `cargo xtask test --system`.
 
-mod completions;
 mod packaging;

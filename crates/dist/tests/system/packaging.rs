@@ -1,5 +1,7 @@
 //! The archive, the packages and the check of the binary, with the real tools.
 
+mod completions;
+
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,7 +12,7 @@ use villein_dist::{
 };
 
 /// Whether these programs run. If not, it prints that the test is skipped, or fails if `VILLEIN_REQUIRE_INTEROP` is set.
-pub(crate) fn are_installed(programs: &[&str]) -> bool {
+fn are_installed(programs: &[&str]) -> bool {
     let is_missing = |program: &&&str| output(Command::new(program).arg("--version")).is_err();
     let Some(missing) = programs.iter().find(is_missing) else { return true };
     assert!(env::var_os("VILLEIN_REQUIRE_INTEROP").is_none(), "{missing} is not installed");

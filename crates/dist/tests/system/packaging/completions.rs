@@ -1,6 +1,6 @@
 //! The completion scripts in real shells. A stand-in for the binary records its arguments, and prints names.
 
-use crate::packaging::are_installed;
+use super::are_installed;
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
