@@ -231,7 +231,7 @@ fn find(seed: &Seed, fault: Fault, rule: Rule) -> bool {
         let plan = fault.draw(Seed::new(format!("{seed}/{number}")), rule);
         run::run(&plan, false).violation.is_some_and(|violation| violation.rule == rule)
     };
-    let found = (1..=SEARCH).find(breaks);
+    let found = (fault.first_world()..).take(SEARCH as usize).find(breaks);
     match found {
         Some(number) => say::line(format_args!("{fault:?}: breaks {rule:?} in world {number}")),
         None => say::line(format_args!("{fault:?}: NOT FOUND in {} worlds", count(SEARCH))),

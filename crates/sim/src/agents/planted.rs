@@ -190,6 +190,30 @@ impl Fault {
         Plan { planted: Some(self), only_rule: Some(rule), ending, ..self.adapt(plan) }
     }
 
+    /// The world at which the search for this fault begins. With the default seed it shows there, which saves CI most of the search.
+    /// If the generator changes, the search only takes longer again; `--planted` prints the new numbers.
+    pub(super) fn first_world(self) -> u64 {
+        match self {
+            Fault::OnlyEventClock | Fault::DeafJob | Fault::LostDockerEvents | Fault::StubbornLeader => 6,
+            Fault::UnnoticedBoot => 7,
+            Fault::EarlyConfirmation
+            | Fault::DrainNotStored
+            | Fault::SnapshotOverridesCluster
+            | Fault::SilentDrain
+            | Fault::ForcedImport => 8,
+            Fault::MuteHandler | Fault::ConcealedPartition | Fault::FalseRepair => 10,
+            Fault::ForgottenEvents => 11,
+            Fault::UnseenReaders => 13,
+            Fault::UnreviewedAlerts => 15,
+            Fault::LostRunIsOver => 20,
+            Fault::ReusedIndex | Fault::SilentStatus => 21,
+            Fault::ForgottenListeners => 22,
+            Fault::StickyAddress => 30,
+            Fault::ForgottenContainers => 35,
+            _ => 1,
+        }
+    }
+
     /// The kinds of operations to which the search for this fault is limited, to keep it short; empty for all.
     fn operations(self) -> &'static [Kind] {
         match self {
