@@ -16,6 +16,9 @@ const REASON_ENDS: &str = ")";
 /// Precedes the ID of an instance where a request names the service to drain. No name of a service has it.
 pub const INSTANCE_MARK: char = '@';
 
+/// What a barrier reports during its short pause after all members have confirmed.
+pub const FINAL_PAUSE: &str = "services and DNS resolvers may still be applying the change";
+
 /// A drain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Drain {

@@ -14,7 +14,7 @@ use crate::features::{health, store};
 use crate::io::Conn;
 use crate::limits::{DRAIN_LAG, DRAIN_NAMED, DRAIN_READERS, DRAIN_RETRY};
 use crate::model::contact::StaleReason;
-use crate::model::drain::INSTANCE_MARK;
+use crate::model::drain::{FINAL_PAUSE, INSTANCE_MARK};
 use crate::model::peer::{PeerMessage, trailer};
 use crate::text::escape;
 use villein_core::command::{Command, Reply};
@@ -335,10 +335,7 @@ impl Inquiry {
         if !has_followers && cx.settings.snapshot_path.is_none() || applied_at + DRAIN_LAG <= now {
             return Vec::new();
         }
-        vec![(
-            self.announcement.node.clone(),
-            "services and DNS resolvers may still be applying the change".to_owned(),
-        )]
+        vec![(self.announcement.node.clone(), FINAL_PAUSE.to_owned())]
     }
 
     /// Counts the members as done that only wait for their readers. `own` is the blocker of this agent.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use villein_sorted::internal::StableSort;
 
 use villein_agent::internal::client::drain::{self, Answer, DrainClient, Order, Step, Target};
-use villein_agent::internal::model::drain::DrainReason;
+use villein_agent::internal::model::drain::{DrainReason, FINAL_PAUSE};
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::model::service::Instance;
 use villein_agent::internal::text::escape;
@@ -176,6 +176,8 @@ fn remind(args: &DrainArgs, order: &Order, host: &str) -> Reminder {
     Reminder::also_in_pipe(move |waited| {
         let mut blockers = blockers()?;
         blockers.retain(|blocker| waited >= USUAL_WAIT || escape::line(&blocker.node) == host);
+        // Every successful run ends with this pause.
+        blockers.retain(|blocker| blocker.what != FINAL_PAUSE);
         // `exec` shows standard error after the result, so the heading must still be true then.
         let seconds = waited.as_secs();
         waiting_for(
