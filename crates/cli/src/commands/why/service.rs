@@ -128,6 +128,13 @@ impl Explanation {
 
     /// Its state as a sentence, which is not escaped.
     pub(in crate::commands) fn summary(&self) -> String {
+        if self.instances.is_empty() && self.is_well() {
+            return format!(
+                "{} is a service; 0/0 healthy. No host offers it, which counts as no problem after a stop or a removal.",
+                self.name
+            );
+        }
+
         let healthy = self.instances.iter().filter(|one| one.health.gets_traffic()).count();
         let (kind, passing) =
             if self.is_job { ("scheduled job", "checks pass") } else { ("service", "healthy") };

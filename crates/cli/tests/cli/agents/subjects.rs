@@ -58,6 +58,14 @@ fn service_status_follows_its_own_problems(runtime: Runtime) {
     assert!(web["verdict"] == "faults" && web["faults"][0]["code"] == "service-down", "{web}");
     assert_eq!(web["lists"]["instances"][0]["name"], "app", "{web}");
 
+    let old = json!({"services": [{"name": "old", "port": 4, "check": "true"}]});
+    fs::write(host.dir.path("etc/2.json"), old.to_string()).expect("the directory is writable");
+    succeeds(&host, "reload");
+    until(&host, "status old", 0, "1/1 healthy");
+    fs::remove_file(host.dir.path("etc/2.json")).expect("it exists");
+    succeeds(&host, "reload -force");
+    until(&host, "status old", 2, "old is a service; 0/0 healthy. No host offers it");
+
     let unknown = villein(&host, "status nothing");
     assert_eq!((unknown.status, &*unknown.stdout), (Some(2), ""));
     assert!(unknown.stderr.contains("no member is named \"nothing\"\nNo service or duty"), "{unknown:?}");
