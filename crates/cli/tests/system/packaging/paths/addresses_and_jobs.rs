@@ -1,4 +1,4 @@
-//! The path "Addresses and jobs". `failover/cron_jobs.rs` runs the recipe for a job that has failed.
+//! The path "Addresses and jobs". `failover/cron_jobs.rs` runs the recipes for a job that has failed, and for one on weekdays.
 
 use super::cluster::{Cluster, HOSTS, script};
 use super::services::WEB;
@@ -36,6 +36,12 @@ pub(super) fn float_address(cluster: &Cluster) {
     cluster.follow(&guide.next("-move"));
     site.until("web2", &format!("{} | grep -F {address}/", guide.span("ip ")));
     answers("web2");
+
+    site.until("web3", &format!("{} | grep 'standbys.*web1'", guide.span("villein status ")));
+    site.on("web2", &guide.span("villein drain -safe"));
+    answers("web1");
+    site.on("web1", &format!("! {}", guide.span("villein drain -safe")));
+    site.on("web2", &guide.span("villein drain -off"));
     withdraw(cluster, "address");
     guide.finish();
 }
@@ -99,7 +105,8 @@ pub(super) fn lock(cluster: &Cluster) {
 
 pub(super) fn run_cron_jobs(cluster: &Cluster) {
     let (site, mut guide) = (&cluster.site, cluster.guide("guides/cron-jobs.md"));
-    let [locked, _, marked] = guide.blocks("text").map(|line| {
+    let [locked, _, _, _, _, marked] = guide.blocks("text");
+    let [locked, marked] = [locked, marked].map(|line| {
         let (_, command) = line.split_once(" root ").expect("it is a line of a crontab");
         command.trim().to_owned()
     });
@@ -117,6 +124,11 @@ pub(super) fn run_cron_jobs(cluster: &Cluster) {
     site.until("web1", "grep -x web1 /run/backup.log");
     assert_eq!(run_on_others(&locked), "");
     site.on("web1", "systemctl stop job");
+
+    let [service] = guide.blocks("json");
+    site.on("web1", &guide.span("villein kv put jobs/backup "));
+    cluster.configure("web1", &guide.span("/etc/villein/backup"), &service);
+    cluster.await_output(&guide.next("villein status"));
 
     let set_up = guide.next("jobs.json");
     offer(cluster, "jobs", |host| drop(cluster.type_on(host, &set_up, 0)));

@@ -4,6 +4,7 @@ use super::cluster::{Cluster, HOSTS, LB, script};
 use crate::harness::sorted;
 use crate::packaging::tutorial_reader::installation;
 use serde_json::Value;
+use villein_agent::internal::model::drain::FINAL_PAUSE;
 
 pub(super) const WEB: [&str; 2] = ["web1", "web2"];
 
@@ -43,13 +44,27 @@ pub(super) fn balance(cluster: &Cluster) {
     cluster.follow(&guide.next("villein reload"));
     assert_eq!(site.on(LB, &format!("cat /etc/haproxy/{}", guide.span(".haproxy.cfg"))), previous);
 
-    let ([entry], [template]) = (guide.blocks("json"), guide.blocks("jinja"));
+    let ([entry, site_check], [template]) = (guide.blocks("json"), guide.blocks("jinja"));
     let parse = |text: &str| serde_json::from_str::<Value>(text).expect("it is JSON");
     assert_eq!(parse(&site.on(LB, "grep -v '^ *//' /etc/villein/haproxy.json")), parse(&entry));
     assert!(site.on(LB, &format!("cat {TEMPLATE}")).contains(&template));
     cluster.follow(&guide.next("grep "));
     let serves = format!("{} | grep -x shop", guide.span("curl "));
     site.until(LB, &serves);
+
+    let path = guide.span("/etc/villein/site");
+    cluster.configure(
+        "web1",
+        &path,
+        &site_check.replace(&format!("{}10", site.subnet()), &cluster.address(LB)),
+    );
+    let answers = format!("villein status | grep -F '{}'", guide.span("Sites: "));
+    site.until("web2", &answers);
+    site.on(LB, "systemctl stop haproxy");
+    site.until("web2", "villein status | grep '^critical  *site www'");
+    site.on(LB, "systemctl start haproxy");
+    site.until("web2", &answers);
+    site.on("web1", &format!("rm {path} && villein reload"));
 
     site.host(LB).put(TEMPLATE, &template.replace("roundrobin", "roundrobbin"));
     let complaint = cluster.type_on(LB, &guide.next("-dry-run"), 1);
@@ -77,7 +92,8 @@ pub(super) fn deploy(cluster: &Cluster) {
         cluster.type_on(host, &reload, 0);
     }
 
-    cluster.type_on(LB, &deployment, 0);
+    let printed = cluster.type_on(LB, &deployment, 0);
+    assert!(!printed.contains(FINAL_PAUSE), "{printed}");
     let release = deployment.command.rsplit(' ').next().expect("the last argument is the release");
     for host in WEB {
         assert_eq!(site.on(host, "curl -fsS 127.0.0.1:8080"), format!("shop={release}\n"));
