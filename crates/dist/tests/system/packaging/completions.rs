@@ -16,7 +16,7 @@ case $* in *-format=*) exit 1 ;; *dead*) exit 0 ;; *=w | *' w') echo web1 ;; *) 
 const BASH: &str = r#"source villein.bash; COMP_LINE=$1; COMP_POINT=${#1}
     line=${1//=/ = }; read -ra COMP_WORDS <<<"$line"; [[ $1 == *" " ]] && COMP_WORDS+=(""); COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
     _villein villein "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[*]}""#;
-const FISH: &str = r#"source villein.fish; complete --do-complete $argv[1]; true"#;
+const FISH: &str = "source villein.fish; complete --do-complete $argv[1]; true";
 
 /// Zsh completes only in its line editor, so this types the line and a tab, and prints what the terminal then shows.
 /// The editor is ready when it has turned on bracketed paste (mode 2004).
