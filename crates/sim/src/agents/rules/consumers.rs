@@ -159,10 +159,8 @@ impl Memory {
             let lags = if host.answers.http.is_some() {
                 is_written != list_of(lists, Consumer::Http).contains(instance)
             } else {
-                // It may have heard of a drain just before it stopped answering.
-                is_written
-                    && world.now <= self.listed_at + SLACK
-                    && world.may_be_drained(&world.hosts[instance.0.index()], instance.1)
+                // An agent that answers no client still hears of drains.
+                is_written && world.may_be_drained(&world.hosts[instance.0.index()], instance.1)
             };
 
             // An agent that is about to exit answers nobody, but still learns of failures.
