@@ -128,7 +128,9 @@ impl Duty {
 
 impl Supervisor {
     pub(super) fn begin(&mut self, cx: &mut Cx<'_>) {
-        (self.is_in_charge, self.is_running, self.has_voters) = (true, true, cx.voters.exist());
+        self.is_in_charge = true;
+        self.is_running = true;
+        self.has_voters = cx.voters.exist();
         self.reload(cx);
     }
 
@@ -144,7 +146,8 @@ impl Supervisor {
 
     /// Ends all guards: the agent is about to end.
     pub(super) fn stop(&mut self, cx: &mut Cx<'_>) {
-        (self.is_in_charge, self.is_running) = (true, false);
+        self.is_in_charge = true;
+        self.is_running = false;
         self.on_tick(false, cx);
     }
 
