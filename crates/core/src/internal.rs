@@ -300,10 +300,11 @@ pub mod election {
     pub use crate::election::*;
 }
 
-/// What a voter without its files must be told, and what the simulator's rules read of a voter.
+/// What a voter must be told besides its inputs, and what the simulator's rules read of a voter.
 pub mod lease {
     pub use crate::lease::blank::{blank_wait, expect_stop_time};
     pub use crate::lease::inspect::{grant_end, grants_free_slots};
+    pub use crate::lease::lists::set_time_of_day;
 }
 
 /// The voter list, and an agent's link to the replicated log.

@@ -199,6 +199,27 @@ fn a_released_lease_goes_to_the_next_host() {
 }
 
 #[test]
+fn a_voter_skips_the_tokens_of_a_list_whose_voter_started_later() {
+    let mut cluster = voters(&["a"]);
+    for (name, number) in [("b", 2), ("c", 3)] {
+        cluster.start(node(name, number, &["b"]), Snapshot::default());
+    }
+    cluster.join(2, 1);
+    cluster.local_client(1, 1);
+    cluster.pass(Duration::from_secs(6));
+    lock(&mut cluster, 1);
+    let other = held(&mut cluster, 1);
+    cluster.join(0, 1);
+    cluster.pass(Duration::from_secs(1));
+
+    // The announcements of the other list expire after 150 s.
+    cluster.hosts[0].side = 1;
+    lock(&mut cluster, 0);
+    cluster.pass(Duration::from_secs(170));
+    assert!(held(&mut cluster, 0).number > other.number);
+}
+
+#[test]
 fn a_partitioned_holder_stops_before_another_one_begins() {
     let mut cluster = voters(&["a", "b", "c"]);
     lock(&mut cluster, 0);

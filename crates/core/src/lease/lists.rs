@@ -5,9 +5,10 @@
 //! The invariant: while a voter knows of another active list, and for as long as a lease under that list may still last,
 //! it grants nothing new. A list is active if a majority of its own voters has it, and not just a single host.
 //! A voter that changes its list leaves grants behind. It announces how long they last, and the voters of the new list wait.
+//! The new list's quorums have not seen the other list's ballots, so its voters skip them at the end of that wait.
 
-use super::Terms;
 use super::message::{LONGEST, Roll};
+use super::{Leases, Terms};
 use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
@@ -51,6 +52,8 @@ pub(super) struct VoterLists {
     received: SortedMap<Text, Received>,
     /// End of the leases under lists that are not active any more.
     blocked_until: Instant,
+    /// Whether another list may have issued fencing tokens that this host has not skipped yet.
+    has_conflict: bool,
     /// End of the grants that this host gave under earlier lists.
     earlier_until: Instant,
     announce_at: Instant,
@@ -79,6 +82,7 @@ impl VoterLists {
         let mut lists = VoterLists {
             received: SortedMap::new(),
             blocked_until: Instant::ORIGIN,
+            has_conflict: false,
             earlier_until: Instant::ORIGIN,
             announce_at: now,
             repeats: REPEATS,
@@ -91,6 +95,7 @@ impl VoterLists {
             let half = terms.time / 2;
             let listens_for = if now.since(memory.ended) > half { half } else { Duration::ZERO };
             lists.blocked_until = now + memory.blocked_for.max(listens_for);
+            lists.has_conflict = !memory.blocked_for.is_zero();
             lists.earlier_until = memory.earlier_until;
             lists.is_shared = memory.is_shared;
         } else {
@@ -149,6 +154,7 @@ impl VoterLists {
         if is_own_list {
             // The margin allows for a slow clock at the sender and a fast one here.
             self.block_until(now + Duration::from_millis(announcement.earlier) * 5 / 4);
+            self.has_conflict |= announcement.earlier > 0;
             self.on_shared(now);
         }
         let sender_votes = announcement.voters.iter().any(|voter| **voter == *from);
@@ -222,12 +228,18 @@ impl VoterLists {
         now < self.blocked_until || self.rival().is_some()
     }
 
+    /// Whether the leases of another list have all ended since the last call.
+    pub(super) fn take_end_of_conflict(&mut self, now: Instant) -> bool {
+        !self.blocks_grants(now) && std::mem::take(&mut self.has_conflict)
+    }
+
     /// Blocks for as long as a lease may last that an active list grants now. This precedes each change of `received`,
     /// because a list's leases outlive its announcements.
     fn extend_block(&mut self, now: Instant) {
         let active = self.announcements().filter(|announcement| self.is_active(announcement));
         if let Some(longest) = active.map(|announcement| announcement.longest).max() {
             self.block_until(now + Duration::from_millis(longest));
+            self.has_conflict = true;
         }
     }
 
@@ -248,4 +260,9 @@ impl VoterLists {
     fn announcements(&self) -> impl Iterator<Item = &Roll> {
         self.received.values().map(|received| &received.announcement)
     }
+}
+
+/// Tells the machine the time of day, in microseconds since 1970. A voter needs it when a conflict of lists ends.
+pub fn set_time_of_day(leases: &mut Leases, microseconds: u64) {
+    leases.time_of_day = microseconds;
 }

@@ -17,7 +17,7 @@
 pub(crate) mod blank;
 mod durable;
 pub(crate) mod inspect;
-mod lists;
+pub(crate) mod lists;
 pub(crate) mod managed;
 mod memory;
 mod message;
@@ -128,6 +128,8 @@ pub enum Action {
 pub struct Leases {
     terms: Terms,
     now: Instant,
+    /// Microseconds since 1970, as the driver last reported them.
+    time_of_day: u64,
     voter: Option<Voter>,
     proposer: Proposer,
     lists: VoterLists,
@@ -162,6 +164,7 @@ impl Leases {
         let past = past.into();
         Leases {
             now,
+            time_of_day: past.clock,
             voter: terms.own_index.is_some().then(|| Voter::new(&terms, &past, now)),
             proposer: Proposer::new(Rng::new(seed), past.floor()),
             lists: VoterLists::new(now, &terms, past.list_memory(&terms, now)),
@@ -201,6 +204,11 @@ impl Leases {
         let mut outbox = Outbox::default();
         if let Some(voter) = &mut self.voter {
             voter.is_blocked = self.lists.blocks_grants(self.now);
+            // The ballots of another static list began at the time of day of some start, which may be later than this
+            // voter's. A managed list brings its own floor.
+            if !self.terms.is_managed && self.lists.take_end_of_conflict(self.now) {
+                voter.skip_ballots(self.now, self.time_of_day);
+            }
         }
         // Leases and grants expire before the input is handled, so that a late message cannot extend them.
         self.tick(&mut outbox);

@@ -46,6 +46,8 @@ struct Cluster {
     held: Vec<Receipt>,
     packets: usize,
     seed: u8,
+    /// Whether agents know the time of day.
+    has_time_of_day: bool,
 }
 
 impl Cluster {
@@ -62,6 +64,7 @@ impl Cluster {
             held: Vec::new(),
             packets: 0,
             seed: 0,
+            has_time_of_day: false,
         };
         for name in &names[..agents] {
             cluster.start(terms(name, &names[..voters]));
@@ -78,7 +81,7 @@ impl Cluster {
         self.seed += 1;
         let name = terms.own.clone();
         let disk = self.agents.get(&name).map_or((0, Duration::ZERO), |(_, disk)| *disk);
-        let past = Past { bound: disk.0, clock: 0, longest: disk.1, boot: b"boot", memory };
+        let past = Past { bound: disk.0, clock: self.time_of_day(), longest: disk.1, boot: b"boot", memory };
         self.agents.insert(name.clone(), (Leases::new(terms, [self.seed; 32], past, self.now), disk));
         self.give(&name, Input::Tick);
     }
@@ -96,8 +99,14 @@ impl Cluster {
         self.start_with(terms, &memory);
     }
 
+    fn time_of_day(&self) -> u64 {
+        if self.has_time_of_day { self.now.as_nanos() / 1000 } else { 0 }
+    }
+
     fn give(&mut self, name: &Text, input: Input<'_>) {
+        let time_of_day = self.time_of_day();
         let (leases, disk) = self.agents.get_mut(name).expect("it runs");
+        lists::set_time_of_day(leases, time_of_day);
         let mut actions = Vec::new();
         leases.handle(self.now, input, &mut actions);
         let (mut saved, mut spread) = (Vec::new(), None);
@@ -834,6 +843,34 @@ fn new_voters_wait_for_the_grants_of_the_old_ones() {
     let lost = news.iter().position(|(.., event)| *event == Event::Lost);
     let held = news.iter().position(|(.., event)| matches!(event, Event::Held { .. }));
     assert!(lost.is_some() && lost < held, "{news:?}");
+}
+
+#[test]
+fn fencing_tokens_grow_if_the_new_voter_started_before_the_last_old_lease() {
+    for restarts_while_blocked in [false, true] {
+        let mut cluster = Cluster::new(3, 1);
+        cluster.has_time_of_day = true;
+        cluster.restart_as("b", terms("b", &["b"]));
+        cluster.run(TIME * 2);
+
+        // This start gives the old list ballots above those of the new voter.
+        cluster.restart("c");
+        cluster.want("c", 1, want("vip"));
+        cluster.run(TIME * 2);
+        let [(_, _, old_token)] = cluster.holders()[..] else { panic!("the old list grants it") };
+        cluster.give_back("c", 1);
+
+        // Only the new voter asks, so no ballot of another host raises its own.
+        cluster.restart_as("a", terms("a", &["b"]));
+        cluster.run(ms(100));
+        if restarts_while_blocked {
+            cluster.restart("b");
+        }
+        cluster.want("b", 1, want("vip"));
+        cluster.run(TIME * 4);
+        let [(_, _, new_token)] = cluster.holders()[..] else { panic!("the new list grants it") };
+        assert!(new_token > old_token, "{new_token} follows {old_token}");
+    }
 }
 
 #[test]

@@ -14,6 +14,7 @@ use crate::agenda::Agenda;
 use crate::host::Drift;
 use crate::say;
 use crate::seed::Seed;
+use villein_core::internal::lease::set_time_of_day;
 use villein_core::lease::{Action, Event, Input, Leases, Letter, Message, Receipt, Roll, Want, WantId};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
@@ -420,8 +421,10 @@ impl World {
 
     pub(super) fn give(&mut self, host: usize, input: Input<'_>) -> Verdict {
         let now = self.hosts[host].drift.local(self.now);
+        let time_of_day = if self.hosts[host].has_time { self.now.as_nanos() / 1000 } else { 0 };
         let Some(leases) = &mut self.hosts[host].leases else { return Ok(()) };
         let mut actions = Vec::new();
+        set_time_of_day(leases, time_of_day);
         leases.handle(now, input, &mut actions);
         self.inputs += 1;
         let deadline = leases.deadline();

@@ -61,6 +61,7 @@ use crate::model::peer::{KnownLeases, PeerMessage, trailer};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
+use villein_core::internal::lease::set_time_of_day;
 use villein_core::internal::{answers_agents, earliest, is_expelled};
 use villein_core::io::StreamId;
 use villein_core::lease::{self, Leases, WantId};
@@ -206,6 +207,7 @@ impl Duties {
         let (now, ahead) = (self.now(cx), self.ahead.unwrap_or_default());
         let Some(leases) = &mut self.leases else { return };
         let (mut actions, mut saved) = (Vec::new(), Vec::new());
+        set_time_of_day(leases, voters::time_of_day(cx));
         step(leases, now, &mut actions);
         let silent = |(voter, since): (&Text, Instant)| {
             (voter.clone(), Instant::from_nanos(since.as_nanos().saturating_sub(ahead.as_nanos() as u64)))

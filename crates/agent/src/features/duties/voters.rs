@@ -44,7 +44,7 @@ impl Duties {
         let is_ready = self.ahead.is_some() && cx.voters.are_known && cx.voters.exist();
         let Some(found) = self.found.take_if(|_| is_ready) else { return };
         let Found { bound, longest } = self.complete(found, cx);
-        let clock = u64::try_from(cx.clock.unix_seconds).unwrap_or(0).saturating_mul(1_000_000);
+        let clock = time_of_day(cx);
         let memory = self.storage.take_memory();
         let boot = cx.settings.process_env.boot.as_bytes();
         let (own, past, now) =
@@ -105,6 +105,11 @@ impl Duties {
             self.extend(cx);
         }
     }
+}
+
+/// Microseconds since 1970, which is where ballots begin.
+pub(super) fn time_of_day(cx: &Cx<'_>) -> u64 {
+    u64::try_from(cx.clock.unix_seconds).unwrap_or(0).saturating_mul(1_000_000)
 }
 
 /// The longest `ends_in` of this host's duties that need the voters.

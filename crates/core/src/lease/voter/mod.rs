@@ -168,7 +168,20 @@ impl Voter {
         self.timeouts = Timeouts::new(terms);
         self.first_token = first_token;
         self.is_managed = true;
-        // The new list's quorums need not overlap those that accepted earlier ballots. The floor keeps the tokens rising.
+        self.raise_floor(floor);
+        self.maintain_bound(now);
+        self.maintain_duration(now);
+        self.granted_until()
+    }
+
+    /// Accepts no ballot below this one any more, because another static list may have used it.
+    pub(super) fn skip_ballots(&mut self, now: Instant, floor: u64) {
+        self.raise_floor(floor);
+        self.observe_ballot(now, floor);
+    }
+
+    /// Keeps the tokens rising after a change of lists, whose quorums need not overlap.
+    fn raise_floor(&mut self, floor: u64) {
         self.votes.floor = self.votes.floor.max(floor);
         self.votes.highest_ballot = self.votes.highest_ballot.max(floor);
         // Deferred proposals and promises belong to rounds under the old list, and a promise would let its ballot pass
@@ -178,9 +191,6 @@ impl Voter {
             lease.min_ballot = lease.min_ballot.max(floor);
             lease.promised = None;
         }
-        self.maintain_bound(now);
-        self.maintain_duration(now);
-        self.granted_until()
     }
 
     /// Whether it could grant a lease now.
