@@ -199,6 +199,20 @@ fn a_released_lease_goes_to_the_next_host() {
 }
 
 #[test]
+fn a_newcomer_that_is_its_own_voter_gets_no_lease_and_blocks_none() {
+    let mut cluster = voters(&["a", "b", "c"]);
+    let newcomer = cluster.start(node("d", 4, &["d"]), Snapshot::default());
+    cluster.join(newcomer, 0);
+    cluster.local_client(newcomer, newcomer as u64);
+    lock(&mut cluster, newcomer);
+    cluster.pass(Duration::from_secs(20));
+    assert!(!heard(&mut cluster, newcomer).iter().any(|record| matches!(record, LeaseRecord::Held(_))));
+
+    lock(&mut cluster, 0);
+    held(&mut cluster, 0);
+}
+
+#[test]
 fn a_voter_skips_the_tokens_of_a_list_whose_voter_started_later() {
     let mut cluster = voters(&["a"]);
     for (name, number) in [("b", 2), ("c", 3)] {

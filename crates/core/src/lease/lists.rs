@@ -3,7 +3,7 @@
 //! Two lists can have disjoint quorums, so each voter announces its list to all members before it votes. Other hosts
 //! announce theirs to the voters, some of which may remember them as voters of an earlier list.
 //! The invariant: while a voter knows of another active list, and for as long as a lease under that list may still last,
-//! it grants nothing new. A list is active if a majority of its own voters has it, and not just a single host.
+//! it grants nothing new. A list is active if a majority of its own voters has it, unless that is a single host without a lease.
 //! A voter that changes its list leaves grants behind. It announces how long they last, and the voters of the new list wait.
 //! The new list's quorums have not seen the other list's ballots, so its voters skip them at the end of that wait.
 
@@ -59,7 +59,7 @@ pub(super) struct VoterLists {
     announce_at: Instant,
     /// Early repeats of the announcement that are left.
     repeats: u8,
-    /// Whether another host uses the own list too.
+    /// Whether another host uses the own list too, or this one has had a lease as its only voter.
     is_shared: bool,
 }
 
@@ -124,7 +124,7 @@ impl VoterLists {
         self.extend_block(now);
         self.received.clear();
         self.announce_at = Instant::NEVER;
-        // This keeps `on_shared` from scheduling another announcement.
+        // This keeps `activate` from scheduling another announcement.
         self.is_shared = true;
     }
 
@@ -133,8 +133,9 @@ impl VoterLists {
         now < self.earlier_until
     }
 
-    /// Records that another host uses the own list. A list of a single voter is active only then, so that is announced.
-    pub(super) fn on_shared(&mut self, now: Instant) {
+    /// Records that the own list is in use, by another host or for a lease. A list of a single voter is active only then,
+    /// so that is announced.
+    pub(super) fn activate(&mut self, now: Instant) {
         if !self.is_shared {
             self.is_shared = true;
             self.announce_at = self.announce_at.min(now);
@@ -155,7 +156,7 @@ impl VoterLists {
             // The margin allows for a slow clock at the sender and a fast one here.
             self.block_until(now + Duration::from_millis(announcement.earlier) * 5 / 4);
             self.has_conflict |= announcement.earlier > 0;
-            self.on_shared(now);
+            self.activate(now);
         }
         let sender_votes = announcement.voters.iter().any(|voter| **voter == *from);
         let has_room = self.received.len() < limits::LEASE_LISTS || self.received.contains_key(from);
@@ -248,13 +249,13 @@ impl VoterLists {
         self.blocked_until = self.blocked_until.max(end);
     }
 
-    /// Whether a majority of a list's own voters has it, and at least two hosts.
+    /// Whether a majority of a list's own voters has it, and it is in use.
     fn is_active(&self, list: &Roll) -> bool {
         let same_list = || self.announcements().filter(|announcement| announcement.list == list.list);
         let voters = same_list().count();
         let has_majority = voters > list.voters.len() / 2;
-        let has_two_hosts = voters > 1 || same_list().any(|announcement| announcement.is_shared);
-        has_majority && has_two_hosts
+        let is_in_use = voters > 1 || same_list().any(|announcement| announcement.is_shared);
+        has_majority && is_in_use
     }
 
     fn announcements(&self) -> impl Iterator<Item = &Roll> {

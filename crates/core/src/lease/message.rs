@@ -41,7 +41,7 @@ pub struct Roll {
     pub longest: u64,
     /// Milliseconds for which grants may still run that the host gave under an earlier list.
     pub earlier: u64,
-    /// Whether the host knows another one with this list.
+    /// Whether the host knows another one with this list, or has had a lease as its only voter.
     pub is_shared: bool,
     /// Whether a voter with another list, or a host with earlier grants, shall answer.
     pub asks: bool,

@@ -325,7 +325,8 @@ impl Leases {
             proposer.end_rests(&cx);
         }
         let either_votes = is_voter || self.voter.is_some();
-        if either_votes && !self.terms.is_managed {
+        // A host that got its own announcement would take it for that of another host with its list.
+        if either_votes && !self.terms.is_managed && *self.terms.own != *node {
             let announcement =
                 self.lists.announcement(self.now, &self.terms, self.announced_duration(), true);
             out.push(Action::Send { to: node.into(), bytes: Message::Tells(announcement).encode() });
@@ -337,7 +338,7 @@ impl Leases {
         let is_same_list = fingerprint == self.terms.fingerprint;
         if is_same_list {
             self.on_contact();
-            self.lists.on_shared(self.now);
+            self.lists.activate(self.now);
             self.lists.forget(self.now, from);
         }
         // A vote must count only towards the quorums of the voter's own list.
@@ -480,6 +481,11 @@ impl Leases {
         let responses: Vec<Response> =
             outbox.responses.extract_if(.., |response| response.to.node == *own).collect();
         let has_responses = !responses.is_empty();
+        let is_grant = |response: &Response| matches!(response.answer.what, Reply::Grant { .. });
+        if self.terms.voters.len() == 1 && responses.iter().any(is_grant) {
+            // No other host knows of this lease, so a list that adds voters must wait for it.
+            self.lists.activate(self.now);
+        }
         let (proposer, mut cx) = self.proposer(outbox);
         for Response { to, answer } in responses {
             proposer.on_response(own_index, to.run, answer, &mut cx);

@@ -878,6 +878,7 @@ fn host_with_its_own_voter_list_gets_no_lease_and_blocks_none() {
     for own in [&["d"][..], &["a", "d", "x"], &["x"]] {
         let mut cluster = Cluster::new(3, 3);
         cluster.start(terms("d", own));
+        cluster.give(&text("d"), Input::Joined(b"d"));
         cluster.run(TIME * 2);
         cluster.want("d", 1, want("vip"));
         cluster.run(TIME);
@@ -889,6 +890,20 @@ fn host_with_its_own_voter_list_gets_no_lease_and_blocks_none() {
     let mut cluster = Cluster::new(1, 1);
     cluster.want("a", 1, want("vip"));
     assert_eq!(cluster.holders().len(), 1);
+}
+
+#[test]
+fn lease_of_a_host_that_is_its_own_voter_blocks_a_list_that_adds_voters() {
+    let mut cluster = Cluster::new(1, 1);
+    cluster.want("a", 1, want("vip"));
+    assert_eq!(cluster.holders().len(), 1);
+
+    for name in ["b", "c"] {
+        cluster.start(terms(name, &["a", "b", "c"]));
+    }
+    cluster.want("b", 1, want("vip"));
+    cluster.run(TIME * 4);
+    assert_eq!(cluster.holders(), []);
 }
 
 #[test]

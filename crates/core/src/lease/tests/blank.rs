@@ -91,6 +91,12 @@ fn blank_voters_that_were_isolated_learn_the_stop_time_later() {
     let mut cluster = Cluster::with_slow_holder();
     cluster.deaf = ["a", "b", "c", "d"].map(text).into();
     cluster.wipe(&VOTERS);
+    for name in VOTERS {
+        let mut actions = Vec::new();
+        let now = cluster.now;
+        cluster.leases(name).handle(now, Input::Joined(name.as_bytes()), &mut actions);
+        assert_eq!(actions, [], "its own announcement would count as the first contact");
+    }
     cluster.run(TIME * 3);
     cluster.deaf = vec![text("d")];
     assert_waited(cluster.time_to_acquire("e", slow()) + TIME * 3, grant(ENDS_IN));
