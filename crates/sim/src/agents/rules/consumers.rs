@@ -30,6 +30,8 @@ pub(super) struct Memory {
     unwritten: SortedMap<Instance, Instant>,
     /// The last time at which the HTTP API has listed the instances.
     listed_at: Instant,
+    /// The last time until then at which the files have changed.
+    written_at: Instant,
     /// The lists of the previous step.
     lists: Vec<(Consumer, Vec<Instance>)>,
 }
@@ -56,6 +58,9 @@ impl Oracle {
                     self.traffic_of(world, host, (*consumer, listed), &memory)?;
                 }
                 memory.listed_at = world.now;
+                if list_of(&lists, Consumer::Files) != list_of(&memory.lists, Consumer::Files) {
+                    memory.written_at = world.now;
+                }
                 memory.note_dropped(world, host, list_of(&lists, Consumer::Http));
             }
             self.consumers.insert(host.id, Memory { lists, ..memory });
@@ -77,10 +82,14 @@ impl Oracle {
         let knows_no_others = host.history.run_without_catalog == Some(host.run.number)
             && answers.answered_at <= host.run.started;
 
-        // A host always knows its own instances, and its files have the others as it has last known them.
+        // A host always knows its own instances, and its files have the others as it has last known them. If it has lost
+        // what was not on the disk, that is any state since it has last written them.
+        let has_forgotten = host.history.forgot_at >= memory.listed_at;
+        let is_last_known =
+            |at: &Instant| *at + SLACK * 2 >= memory.listed_at || has_forgotten && *at > memory.written_at;
         let may_change = |instance: &Instance| {
             let unwritten = memory.unwritten.get(instance).filter(|_| !knows_no_others);
-            instance.0 == host.id || unwritten.is_some_and(|at| *at + SLACK * 2 >= memory.listed_at)
+            instance.0 == host.id || unwritten.is_some_and(is_last_known)
         };
         let fixed = |lists: &[(Consumer, Vec<Instance>)]| -> Vec<Instance> {
             list_of(lists, Consumer::Files).iter().filter(|instance| !may_change(instance)).copied().collect()
