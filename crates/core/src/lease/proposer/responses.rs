@@ -68,6 +68,12 @@ impl Proposer {
             }
             Reply::Low => {
                 request.is_ballot_low = true;
+                if request.is_held() {
+                    // Each other slot's holder may renew before the next attempt arrives, and would outbid it again.
+                    let lead = u64::from(limits::LEASE_PLACES);
+                    let ahead = min_ballot.saturating_add(lead).min(highest_plausible);
+                    self.highest_ballot = self.highest_ballot.max(ahead);
+                }
                 Why::Unreachable
             }
             Reply::Turn => Why::Turn,

@@ -118,6 +118,27 @@ fn holding_two() -> Cluster {
 }
 
 #[test]
+fn renewal_that_was_too_low_gets_ahead_of_the_holders_of_all_other_slots() {
+    let mut cluster = Cluster::new(4, 3);
+    cluster.want("d", 1, want("vip"));
+    cluster.run(ms(20));
+    let lowest_accepted = cluster.grip("d").ballot + 1000;
+    cluster.events.clear();
+
+    // The other holders raise the lowest ballot right after the voters have reported it.
+    cluster.give(&text("d"), Input::Extend);
+    alter_responses(&mut cluster, |letter| {
+        for answer in &mut letter.words {
+            if answer.ballot < lowest_accepted + u64::from(limits::LEASE_PLACES) {
+                answer.what = Reply::Low;
+                answer.next = lowest_accepted;
+            }
+        }
+    });
+    assert!(matches!(cluster.events[..], [(.., Event::Held { .. })]), "{:?}", cluster.events);
+}
+
+#[test]
 fn release_is_repeated_until_all_voters_have_confirmed_it() {
     for deaf in [vec![], vec![text("c")]] {
         let mut cluster = holding_two();
