@@ -339,9 +339,14 @@ impl<'a> Site<'a> {
             self.signal(host, |_| true, Signal::SIGCONT);
             for unit in [Unit::Backend, Unit::Agent] {
                 let process = &mut self.units.get_mut(&(host, unit)).expect("it was started").0;
-                if process.try_wait().expect("it is our child").is_some() {
-                    self.start(host, unit);
+                if process.try_wait().expect("it is our child").is_none() {
+                    continue;
                 }
+                if unit == Unit::Backend {
+                    // With a mistake in its template, HAProxy may have taken the port while both restarted.
+                    self.stop_load_balancer(host);
+                }
+                self.start(host, unit);
             }
             self.wait_for(host, "info", host);
             self.reload(host);
