@@ -333,7 +333,9 @@ impl SiteWorld<'_> {
             let knows_it = |third: &SiteHost| {
                 third.id != host && self.working(third.id).is_some() && third.must_know(other, since)
             };
-            !own.history.has_heard(other.id) && !self.hosts.iter().any(knows_it)
+            // It also forgets one that the operator has removed on it.
+            let is_removed = self.env.truth.has_removed(host, other.id, self.now);
+            !own.history.has_heard(other.id) && (is_removed || !self.hosts.iter().any(knows_it))
         };
         let is_unasked = |other: &&SiteHost| {
             other.id != host
