@@ -1,7 +1,8 @@
 //! A host that returns makes the majority report no member that it can reach.
 //!
 //! The rule needs a world in which the absence of a minority is the only fault. Serf's agents do not keep it, so the absent
-//! hosts must not behave like them.
+//! hosts must not behave like them. One in the majority suspects whomever a returning host holds for dead, and nothing tells
+//! it if gossip has not brought it the refutation. That verdict of its own is excused, but not a node that adopts it.
 
 use super::{Change, Checker, Scene, Verdict};
 use crate::network::HostId;
@@ -15,16 +16,19 @@ use villein_core::text::Text;
 pub(crate) struct Returns {
     /// The hosts that run and reach each other all the time.
     majority: Vec<HostId>,
+    /// The member whose suspicion has just run out on a host that behaves like Serf's agent.
+    excused: Option<Text>,
     judged: u64,
 }
 
 impl Returns {
     pub(crate) fn new(majority: Vec<HostId>) -> Returns {
-        Returns { majority, judged: 0 }
+        Returns { majority, excused: None, judged: 0 }
     }
 
-    fn is_within_majority(&self, scene: &Scene<'_>, host: HostId, about: &Text) -> bool {
-        self.majority.contains(&host)
+    fn applies(&self, scene: &Scene<'_>, host: HostId, about: &Text) -> bool {
+        self.excused.as_ref() != Some(about)
+            && self.majority.contains(&host)
             && scene.past.only(about).is_some_and(|one| self.majority.contains(&one))
     }
 }
@@ -35,8 +39,18 @@ impl Checker for Returns {
     /// The Serf layer can also learn of a failure from the state of another node.
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {
+            Sight::Action(host, Action::Note(Note::SuspicionTimeout { node, confirmations: 0 }))
+                if scene.past.config(*host).is_some_and(|config| !config.native) =>
+            {
+                self.excused = Some(node.clone());
+                Ok(())
+            }
+            Sight::Handled(_) => {
+                self.excused = None;
+                Ok(())
+            }
             Sight::Action(host, Action::Note(Note::MemberFailed { name, .. }))
-                if self.is_within_majority(scene, *host, name) =>
+                if self.applies(scene, *host, name) =>
             {
                 Err(format!("{host:?} reports {name} as failed"))
             }
@@ -46,7 +60,7 @@ impl Checker for Returns {
 
     fn weigh(&mut self, scene: &Scene<'_>, change: &Change<'_>) -> Verdict {
         let Change { of, about, before: Some(_), after: Some(after) } = change else { return Ok(()) };
-        if !self.is_within_majority(scene, *of, about) {
+        if !self.applies(scene, *of, about) {
             return Ok(());
         }
         self.judged += 1;
