@@ -158,8 +158,9 @@ impl World {
     fn new(seed: &Seed, bug: Option<PlantedBug>, without: &[Fault], is_traced: bool) -> World {
         let mut rng = seed.rng("options");
         let voters = [3, 3, 3, 5, 5, 7, 1, 3][rng.below(8)];
-        // Grants of an old list matter where the new one shares no voter with it.
-        let voters = if bug == Some(PlantedBug::ForgetGrants) { 1 } else { voters };
+        // Forgotten grants matter where no other voter of the next quorum knows them.
+        let forgets = matches!(bug, Some(PlantedBug::ForgetGrants | PlantedBug::TrustBlankDisk));
+        let voters = if forgets { 1 } else { voters };
         let count = voters + rng.below(4);
         let names: Vec<Text> = (0..=count).map(|number| format!("host{number}").into()).collect();
         let time = Duration::from_millis([1000, 2000, 3000, 5000][rng.below(4)]);
