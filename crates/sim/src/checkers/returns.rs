@@ -39,8 +39,9 @@ impl Checker for Returns {
     /// The Serf layer can also learn of a failure from the state of another node.
     fn see(&mut self, scene: &Scene<'_>, sight: &Sight<'_>) -> Verdict {
         match sight {
-            Sight::Action(host, Action::Note(Note::SuspicionTimeout { node, confirmations: 0 }))
-                if scene.past.config(*host).is_some_and(|config| !config.native) =>
+            Sight::Action(host, Action::Note(Note::SuspicionTimeout { node, .. }))
+                if scene.past.config(*host).is_some_and(|config| !config.native)
+                    && has_missed_refutation(scene, *host, node) =>
             {
                 self.excused = Some(node.clone());
                 Ok(())
@@ -69,6 +70,12 @@ impl Checker for Returns {
         }
         Err(format!("{of:?} considers {about} {}", if after.state == State::Dead { "dead" } else { "left" }))
     }
+}
+
+/// Whether a host knows a member at an earlier incarnation than the member's own.
+fn has_missed_refutation(scene: &Scene<'_>, host: HostId, about: &Text) -> bool {
+    let own = scene.past.only(about).and_then(|member| scene.opinion(member, about));
+    scene.opinion(host, about).zip(own).is_some_and(|(known, own)| known.incarnation < own.incarnation)
 }
 
 #[cfg(test)]
