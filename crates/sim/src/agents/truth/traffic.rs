@@ -134,7 +134,13 @@ impl SiteWorld<'_> {
         for port in ports {
             let mut causes = Vec::new();
             self.causes(host, port, &mut causes);
-            if causes.is_empty() {
+            // A TTL that has yet to expire is a cause too, but excludes nothing so far.
+            let known = self.env.truth.excluded.get(&(id, port)).map_or(&[][..], Vec::as_slice);
+            let is_noticed = |new: &Exclusion| {
+                new.noticed <= self.now
+                    || known.iter().any(|old| (old.cause, old.since) == (new.cause, new.since))
+            };
+            if !causes.iter().any(is_noticed) {
                 self.env.truth.eligible_at.insert((id, port), self.now);
             }
         }
