@@ -11,7 +11,7 @@ use villein_core::io::Action;
 use villein_core::member::State;
 use villein_core::note::Note;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 
 #[derive(Debug, Default)]
 pub(super) struct Accuracy {
@@ -34,7 +34,9 @@ impl Checker for Accuracy {
             return Ok(());
         };
         let (now, probe) = (scene.world.now(), scene.past.bounds().probe());
-        if !scene.past.bounds().is_swift() || !scene.past.is_calm_for(probe, now) {
+        // The longest probe may have begun at the very instant at which a fault has ended, and have lost its ping to it.
+        let is_calm = scene.past.is_calm_for(probe + Duration::from_nanos(1), now);
+        if !scene.past.bounds().is_swift() || !is_calm {
             return Ok(());
         }
         self.judged += 1;
