@@ -95,6 +95,7 @@ impl VoterLists {
             let half = terms.time / 2;
             let listens_for = if now.since(memory.ended) > half { half } else { Duration::ZERO };
             lists.blocked_until = now + memory.blocked_for.max(listens_for);
+            // The memory does not say why the last run was blocked, and skipping ballots without need does no harm.
             lists.has_conflict = !memory.blocked_for.is_zero();
             lists.earlier_until = memory.earlier_until;
             lists.is_shared = memory.is_shared;
