@@ -1,6 +1,7 @@
 //! The decoders of the store.
 
 mod link;
+mod opening;
 mod released;
 
 use super::kv;

@@ -46,7 +46,7 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
         Refusal::ListsDiffer(one, other) => {
             format!("{} and {} differ in lease_voters or lease_time. Make them equal on all hosts first", name(one), name(other))
         }
-        Refusal::Busy(host) => format!("{} runs an init or a recovery, or has the join token of an earlier store. See 'villein voters' there", name(host)),
+        Refusal::Busy(host) => format!("{} runs an init or a recovery, is still opening its log, or has the join token of an earlier store. See 'villein voters' there", name(host)),
         Refusal::Answers(host) => format!("{} still answers. Run 'villein leave' on it", name(host)),
         Refusal::HasQuorum => "the voters have a quorum, so there is nothing to recover. To replace a dead voter, run 'villein force-leave NAME'".to_owned(),
         Refusal::Unsaved(hosts) => format!("{} cannot store that, or the copies still differ. See 'villein status'", names(hosts)),

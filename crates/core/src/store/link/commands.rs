@@ -4,7 +4,7 @@
 //! two that overlap, at least one sees the other and refuses.
 
 use super::founding::{self, Founder, Recovery};
-use super::inventory::{Conflict, Inventory, Reports, Respondent, awaits_replica};
+use super::inventory::{Conflict, Inventory, Reports, Respondent, awaits_replica, is_busy};
 use super::{Action, Cx, Link};
 use crate::store::list::successor;
 use crate::store::{Body, Host, HostReport, Progress, Refusal, ReplicaId, Request, SEATS, VoterList};
@@ -123,14 +123,9 @@ impl Purpose {
             Purpose::Recover { .. } => founding::inconclusive(reports),
             Purpose::Survey if !Inventory::of(reports).has_last_copy(own) => Vec::new(),
             // This host's first position stands, so that the other replicas can reach it although writes go on.
-            Purpose::Survey => {
-                silent_or(
-                    reports,
-                    |name, report| {
-                        if name == own { awaits_replica(report) } else { report.id.is_some() }
-                    },
-                )
-            }
+            Purpose::Survey => silent_or(reports, |name, report| {
+                awaits_replica(report) || name != own && report.id.is_some()
+            }),
             Purpose::Dismiss => silent_or(reports, |_, report| report.details.has_divergence),
         }
     }
@@ -192,7 +187,7 @@ impl Link {
             (Command::Init(_) | Command::Bootstrap { .. }, Some(_)) => {
                 return cx.out.push(Action::Done(id, Outcome::Founded));
             }
-            (Command::Recover { hosts, confirmed, source }, _) if !self.is_founding() => {
+            (Command::Recover { hosts, confirmed, source }, _) if !self.begins_log() => {
                 collect(Purpose::Recover { confirmed, source }, hosts)
             }
             (Command::Recover { .. }, _) => Err(Refusal::Busy(self.config.name.clone())),
@@ -221,7 +216,11 @@ impl Link {
         }
     }
 
-    pub(super) fn on_report_response(&mut self, number: u64, from: &Text, report: HostReport) {
+    pub(super) fn on_report_response(&mut self, number: u64, from: &Text, mut report: HostReport) {
+        // The command that asks does not stand in its own way, but a replica that is still starting does.
+        if *from == self.config.name {
+            report.is_founding = self.is_opening_log();
+        }
         match self.commands.get_mut(&number).map(|pending| &mut pending.stage) {
             Some(Stage::Collecting { reports, .. }) => {
                 if let Some(respondent) = reports.get_mut(from) {
@@ -327,10 +326,7 @@ impl Link {
             });
         }
         let own = &self.config.name;
-        let is_busy = |report: &HostReport| report.is_founding && !report.details.consents_to_recovery;
-        if let Some((name, _)) =
-            founding::answers(reports).find(|(name, report)| is_busy(report) && *name != own)
-        {
+        if let Some((name, _)) = founding::answers(reports).find(|(_, report)| is_busy(report)) {
             return Err(Outcome::Refused(Refusal::Busy(name.clone())));
         }
         let Purpose::Recover { confirmed, source } = purpose else {

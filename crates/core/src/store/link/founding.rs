@@ -1,6 +1,6 @@
 //! Derives the first list of a log from the answers of all members (store.md 3 and 4). The founder adds its own seat.
 
-use super::inventory::{Inventory, LogCopy, Reports, awaits_replica};
+use super::inventory::{Inventory, LogCopy, Reports, awaits_replica, is_busy};
 use crate::store::{
     HostReport, ListVersion, LogId, Phase, Refusal, Role, SEATS, Seat, StaticList, Status, UnownedLog,
     VoterList,
@@ -69,13 +69,17 @@ pub(super) fn answer<'a>(reports: &'a Reports, name: &Text) -> Option<&'a HostRe
     reports.get(name)?.report.as_ref()
 }
 
-/// The hosts to ask again for a recovery: those that have not answered, and all replicas until one of them leads.
+/// The hosts to ask again for a recovery: those that have not answered or are busy, and all replicas until one of them leads.
+///
+/// An agent is busy for a moment after its start. To ask it again is as safe as if its first answer had been lost.
 pub(super) fn inconclusive(reports: &Reports) -> Vec<Text> {
     let has_leader = Inventory::of(reports).has_leader;
     // A replica that is still starting may have the newest log.
     let may_change =
         |report: &HostReport| report.replica.is_some_and(Status::has_entries) || awaits_replica(report);
-    let is_open = |name: &&Text| answer(reports, name).is_none_or(|report| !has_leader && may_change(report));
+    let is_open = |name: &&Text| {
+        answer(reports, name).is_none_or(|report| is_busy(report) || !has_leader && may_change(report))
+    };
     reports.keys().filter(is_open).cloned().collect()
 }
 

@@ -174,7 +174,14 @@ impl LogCopy {
 
 /// Whether the host has a replica that has not said what its log holds. It may be starting, or have failed.
 pub(super) fn awaits_replica(report: &HostReport) -> bool {
-    report.id.is_some() && report.replica.is_none() && report.details.unowned_log.is_none()
+    // A replica that opens a log without an owner has no ID until it has reported.
+    let may_have_replica = report.id.is_some() || is_busy(report);
+    may_have_replica && report.replica.is_none() && report.details.unowned_log.is_none()
+}
+
+/// Whether the host runs an `init` or a recovery, or is still opening a log. A report does not tell these apart.
+pub(super) fn is_busy(report: &HostReport) -> bool {
+    report.is_founding && !report.details.consents_to_recovery
 }
 
 fn describes_disk(report: &HostReport) -> bool {

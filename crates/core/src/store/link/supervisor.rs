@@ -95,14 +95,21 @@ impl Link {
 
     /// Whether this host may be about to publish a log.
     pub(super) fn is_founding(&self) -> bool {
+        self.begins_log() || self.is_opening_log()
+    }
+
+    /// Whether an `init` or a recovery runs here, or has chosen this host as the founder.
+    pub(super) fn begins_log(&self) -> bool {
+        self.supervisor.founding.is_some() || self.coordinates()
+    }
+
+    /// Whether the replica has yet to report a log that no list accounts for.
+    pub(super) fn is_opening_log(&self) -> bool {
         let is_empty = matches!(self.supervisor.process, Process::Running(status) if !status.has_entries());
         // A replica may have begun a log before the agent's last run ended.
         let may_have_unpublished_log = self.state.id.is_some() && !is_empty && self.list().is_none();
         let may_have_unowned_log = self.state.id.is_none() && self.supervisor.process == Process::Starting;
-        self.supervisor.founding.is_some()
-            || self.coordinates()
-            || may_have_unpublished_log
-            || may_have_unowned_log
+        may_have_unpublished_log || may_have_unowned_log
     }
 
     /// Drops the message unless the replica runs on the log of this host's list.

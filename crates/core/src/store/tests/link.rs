@@ -11,26 +11,28 @@ use villein_core::internal::store::{
 };
 use villein_core::time::{Duration, Instant};
 
-/// The link of host `x`, which has no replica.
-fn link(token_store: Option<u64>, has_list: bool) -> Link {
-    let lease_time = Duration::from_secs(3);
-    let config = Config {
+pub(super) fn config() -> Config {
+    Config {
         name: "x".into(),
         may_vote: true,
         accepts_plaintext: false,
-        token_store,
+        token_store: None,
         static_voters: Vec::new(),
-        lease_time,
-    };
+        lease_time: Duration::from_secs(3),
+    }
+}
+
+/// The link of host `x`, which has no replica.
+fn link(token_store: Option<u64>, has_list: bool) -> Link {
     let file = has_list.then(|| Stored { owner: "x".into(), id: None, ..stored(list()) }.encode());
-    Link::new(config, [1; 32], file.as_deref(), Instant::ORIGIN)
+    Link::new(Config { token_store, ..config() }, [1; 32], file.as_deref(), Instant::ORIGIN)
 }
 
 fn give(link: &mut Link, input: Input<'_>) -> Vec<Action> {
     give_at(link, Instant::ORIGIN, input)
 }
 
-fn give_at(link: &mut Link, now: Instant, input: Input<'_>) -> Vec<Action> {
+pub(super) fn give_at(link: &mut Link, now: Instant, input: Input<'_>) -> Vec<Action> {
     let local = Local {
         addr: ([192, 0, 2, 9], 7946).into(),
         unix_seconds: 1,
