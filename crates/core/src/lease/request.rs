@@ -230,6 +230,15 @@ impl LeaseRequest {
         matches!(self.state, State::Holding(_) | State::Lost { .. })
     }
 
+    /// Whether the attempt is better repeated with a higher ballot than continued: a voter has refused its ballot, and those
+    /// that could make up for it are overdue. They may be down, and a rival may wait for them in the same way.
+    pub(super) fn is_outbid(&self) -> bool {
+        let (State::Preparing { round, .. } | State::Proposing { round, .. }) = &self.state else {
+            return false;
+        };
+        self.is_ballot_low && round.sends > 1
+    }
+
     /// Time at which something is due.
     pub(super) fn due(&self, terms: &Terms) -> Instant {
         match &self.state {

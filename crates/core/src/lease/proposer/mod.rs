@@ -311,7 +311,7 @@ impl Proposer {
             }
             State::Resting { until, .. } if *until <= now + cx.terms.rest() / 2 => self.prepare(id, cx),
             State::Preparing { round, .. } | State::Proposing { round, .. } if round.resend_at <= now => {
-                if round.repeat(cx) {
+                if round.repeat(cx) && !request.is_outbid() {
                     request.send(self.run, cx);
                 } else {
                     self.fail(id, cx);

@@ -170,7 +170,9 @@ impl Proposer {
                     // The clock of the lease starts here, before any voter can grant it.
                     request.state = State::Proposing { round: Round::new(round.ballot, cx), slot };
                     request.send(self.run, cx);
-                } else if !slots().any(|slot| cx.terms.is_quorum(votes(slot) | pending)) {
+                } else if request.is_outbid()
+                    || !slots().any(|slot| cx.terms.is_quorum(votes(slot) | pending))
+                {
                     self.fail(id, cx);
                 }
             }
@@ -178,7 +180,9 @@ impl Proposer {
                 let hold = Hold::acquired(self.run, *slot, round.clone(), request.want.ends_in, cx.terms);
                 self.acquire(id, hold, cx);
             }
-            State::Proposing { round, .. } if round.is_rejected(cx.terms) => self.fail(id, cx),
+            State::Proposing { round, .. } if request.is_outbid() || round.is_rejected(cx.terms) => {
+                self.fail(id, cx)
+            }
             State::Holding(_) => tally_renewal(id, request, &mut self.rng, cx),
             _ => {}
         }

@@ -163,3 +163,47 @@ fn confirmation_of_another_release_does_not_count() {
     cluster.run(TIME / 4);
     assert!(cluster.holders().iter().any(|(name, ..)| name == "e"), "the lost release is sent again");
 }
+
+/// If two voters began to wait at the same moment, each has its own host first in its queue, and promises to it.
+#[test]
+fn rivals_do_not_wait_for_a_voter_that_is_down() {
+    for offset in (0..3000).step_by(100).map(Duration::from_micros) {
+        let mut cluster = Cluster::new(4, 3);
+        cluster.want("d", 1, want("vip"));
+        cluster.run(ms(20));
+        cluster.want("a", 1, want("vip"));
+        cluster.run(offset);
+        cluster.want("b", 1, want("vip"));
+        cluster.run(TIME * 2);
+        assert_eq!(cluster.holders().len(), 1);
+
+        cluster.agents.remove(&text("c"));
+        cluster.give_back("d", 1);
+        // The turn of the first host, and one wait for the third voter.
+        cluster.run(ms(800));
+        assert_eq!(cluster.holders().len(), 1, "b has asked {offset:?} after a");
+    }
+}
+
+#[test]
+fn outbid_proposal_does_not_wait_for_a_voter_that_is_down() {
+    let mut cluster = Cluster::new(4, 3);
+    cluster.deaf.push(text("c"));
+    cluster.want("d", 1, want("vip"));
+
+    // A rival's prepare reaches one voter between the two phases.
+    cluster.run(ms(2));
+    let rival = Ask {
+        ballot: 1000,
+        ..Ask::new(&text("vip"), Request::Prepare { of: 1, priority: 1, takes_back: false, waited: 0 })
+    };
+    let words = vec![rival, Ask::new(&text("vip"), Request::Withdraw)];
+    let bytes =
+        Message::Asks(Letter { list: terms("e", &["a", "b", "c"]).fingerprint, life: 1, words }).encode();
+    cluster.give(&text("a"), Input::Message { from: b"e", bytes: &bytes });
+    cluster.run(ms(20));
+    assert_eq!(cluster.holders(), []);
+
+    cluster.run(ms(300));
+    assert_eq!(cluster.holders().len(), 1);
+}

@@ -275,6 +275,13 @@ mod tests {
         assert_eq!(run(&Seed::new("jan4-op3/219"), None, None, &Selection::default()).violation, None);
     }
 
+    /// One voter is down, and the other two have begun to wait for the duty in the same millisecond.
+    #[test]
+    #[ignore = "slow"]
+    fn rival_standbys_do_not_delay_a_handover() {
+        assert_eq!(run(&Seed::new("heron-b-2/51"), None, None, &Selection::default()).violation, None);
+    }
+
     #[test]
     #[ignore = "slow"]
     fn rules_find_planted_mistakes() {
