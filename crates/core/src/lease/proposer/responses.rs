@@ -181,7 +181,7 @@ impl Proposer {
                 self.acquire(id, hold, cx);
             }
             State::Proposing { round, .. } if request.is_outbid() || round.is_rejected(cx.terms) => {
-                self.fail(id, cx)
+                self.fail(id, cx);
             }
             State::Holding(_) => tally_renewal(id, request, &mut self.rng, cx),
             _ => {}
