@@ -281,6 +281,9 @@ impl SiteWorld<'_> {
         } else if has_lost_writes {
             host.handled.members.clear();
         }
+        if is_behind || has_lost_writes {
+            host.twins.on_writes_lost();
+        }
         self.disconnect(id, |_| true);
     }
 

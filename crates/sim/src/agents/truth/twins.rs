@@ -15,6 +15,8 @@ pub(in crate::agents) struct Twin {
     pub(in crate::agents) is_drained: bool,
     /// Whether any drain may cover it.
     pub(in crate::agents) may_be_drained: bool,
+    /// Whether a drain that has been ended may have covered it.
+    may_have_been_drained: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,6 +66,7 @@ impl Twins {
                 let has_ended = has_succeeded && matches!(place, Place::At(_));
                 for twin in self.reached_by(named) {
                     twin.is_drained = false;
+                    twin.may_have_been_drained |= twin.may_be_drained;
                     twin.may_be_drained &= !(has_ended && twin.place == place);
                 }
             }
@@ -78,6 +81,15 @@ impl Twins {
             twin.place = place;
             twin.is_drained = false;
         }
+    }
+
+    /// The clients of twins do not wait for the confirmation, so their last changes may never have reached the disk.
+    pub(in crate::agents) fn on_writes_lost(&mut self) {
+        for twin in &mut self.0 {
+            twin.is_drained = false;
+            twin.may_be_drained |= twin.may_have_been_drained;
+        }
+        self.share_drains();
     }
 
     /// The new disk may have the drains of any earlier time.
