@@ -188,7 +188,10 @@ fn problems(world: &SiteWorld<'_>) -> Vec<Problem> {
         let has_removals = world.hosts.iter().any(is_removed);
         let is_missed =
             |other: &SiteHost| !has_removals || !is_removed(other) && host.must_know(other, world.now);
-        let others = || working().filter(|other| other.id != host.id && is_missed(other));
+        // It cannot know that a host has returned after a leave.
+        let others = || {
+            working().filter(|other| other.id != host.id && is_missed(other) && !host.may_believe_left(other))
+        };
         if !world.network.is_calm(world.now)
             && others().count() > 1
             && !others().any(|other| reaches(host.id, other.id))

@@ -160,6 +160,12 @@ impl SiteHost {
             *met <= since && *met > self.history.forgot_at && !other.history.has_left_since(*met)
         })
     }
+
+    /// Whether its last news of another host may be that it has left.
+    pub(in crate::agents) fn may_believe_left(&self, other: &SiteHost) -> bool {
+        let met = self.history.met.get(&other.id);
+        met.is_some_and(|met| other.history.has_left_since(*met)) && self.history.may_have_bad_news(other.id)
+    }
 }
 
 impl SiteWorld<'_> {
