@@ -47,6 +47,7 @@ pub(in crate::agents) struct History {
     /// Whether these operations have ever happened to it.
     pub(in crate::agents) has_stepped_clock: bool,
     pub(in crate::agents) has_frozen: bool,
+    pub(in crate::agents) has_replaced_disk: bool,
     pub(in crate::agents) has_rolled_back: bool,
     pub(in crate::agents) has_respelled: bool,
     /// For each other host, the last run from which the present agent has had a packet, and the time of the first one.
@@ -135,6 +136,7 @@ impl History {
 
     /// Another disk may have the news of any earlier time.
     pub(in crate::agents) fn on_disk_replaced(&mut self, hosts: usize) {
+        self.has_replaced_disk = true;
         self.run_without_catalog = None;
         self.bad_news = (0..hosts as u32).map(HostId).collect();
     }
