@@ -47,6 +47,9 @@ pub const ABOUT: &str = "check managed voters, keys and sessions in many small c
 /// Number of worlds from which on a campaign fails if a fault, a rule or a situation never came up.
 const WHOLE: u64 = 400;
 
+/// The same for the replacement of an absent voter, which only one random world in 500 reaches. A test aims at it.
+const LONG: u64 = 10_000;
+
 /// Runs a campaign of so many worlds without the named faults, and returns whether every rule held in every world.
 pub fn run(seed: &Seed, worlds: u64, without: &[String], is_traced: bool) -> Result<bool, String> {
     let faults = without.iter().map(|name| parse(name)).collect::<Result<_, _>>()?;
@@ -100,20 +103,20 @@ fn fault_name(fault: Fault) -> String {
 /// Prints the counts, and returns whether the campaign has passed.
 fn summarize(outcomes: &[Outcome], needs_coverage: bool) -> bool {
     let mut missing = Vec::new();
-    let mut row = |name: String, times: u64| {
+    let mut row = |name: String, times: u64, is_due: bool| {
         say::line(format_args!("  {:>9} {name}", count(times)));
-        missing.extend((needs_coverage && times == 0).then_some(name));
+        missing.extend((needs_coverage && is_due && times == 0).then_some(name));
     };
     say::line("worlds per injected fault:");
     for fault in Fault::ALL {
-        row(
-            format!("{fault:?}"),
-            outcomes.iter().filter(|world| world.struck.contains(fault)).count() as u64,
-        );
+        let times = outcomes.iter().filter(|world| world.struck.contains(fault)).count() as u64;
+        row(format!("{fault:?}"), times, true);
     }
     say::line("checks per rule, and situations reached:");
     for check in Check::ALL {
-        row(format!("{check:?}"), outcomes.iter().filter_map(|world| world.checked.get(check)).sum());
+        let times = outcomes.iter().filter_map(|world| world.checked.get(check)).sum();
+        let is_due = *check != Check::ReplacedAfterAbsence || outcomes.len() as u64 >= LONG;
+        row(format!("{check:?}"), times, is_due);
     }
     let failures = outcomes.iter().filter(|world| world.broken.is_some()).count();
     let settled =
@@ -192,6 +195,19 @@ mod tests {
             assert_eq!(outcomes.iter().find_map(|outcome| outcome.broken.as_ref()), None, "{fault:?}");
             assert!(outcomes.iter().any(|outcome| outcome.checked.contains_key(&rule)), "{fault:?}");
         }
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn absent_voter_is_replaced_without_an_operator() {
+        let without = Fault::ALL.iter().copied().filter(|fault| *fault != Fault::Away).collect();
+        let options = Options { without, ..plain() };
+        let is_reached = (0..1000).any(|seed| {
+            let outcome = simulate(&Seed::new(seed.to_string()), &options);
+            assert_eq!(outcome.broken, None, "seed {seed}");
+            outcome.checked.get(&Check::ReplacedAfterAbsence) > Some(&0)
+        });
+        assert!(is_reached);
     }
 
     #[test]
