@@ -2,14 +2,19 @@
 //!
 //! Each episode has its own randomness, so a world can be shrunk to the episodes that its failure needs.
 
+use super::Tally;
 use super::run::Coverage;
-use super::run_worlds;
 use super::site::SiteWorld;
 use super::usage::Usage;
-use crate::campaign::{FAILURES_SHRUNK, shrink};
+use crate::campaign::{self, FAILURES_SHRUNK, shrink};
 use crate::say;
 use crate::seed::Seed;
+use std::sync::Mutex;
 use villein_core::rng::Rng;
+
+/// Further batches of worlds that a campaign may run until all that it expects has come up. Some outcomes occur in one world
+/// of 80, so a single batch would often miss them by chance.
+const EXTRA_BATCHES: u32 = 5;
 
 /// Runs the world of a seed.
 pub(super) type Trial<'a> = dyn Fn(&Seed, &Selection) -> Outcome + Sync + 'a;
@@ -68,7 +73,8 @@ pub(super) fn campaign(
         return false;
     }
 
-    let tally = run_worlds(seed, worlds, |seed, tally| {
+    let tally = Mutex::new(Tally::default());
+    let run_world = |seed: Seed| {
         let Outcome { violation, hosts, coverage, inputs, .. } = trial(&seed, selection);
         let failures =
             tally.lock().expect("no worker panics").add(hosts, violation.is_some(), &coverage, inputs);
@@ -89,6 +95,42 @@ pub(super) fn campaign(
             "{rule}: {what}\n    cargo xtask sim agents {flags} --seeds 1 --seed '{seed}' --only {} --trace",
             super::numbers(kept)
         ))
-    });
-    tally.print(expected)
+    };
+    campaign::run(seed, worlds, false, run_world);
+
+    let expected: Vec<String> = expected.collect();
+    let needs_more = || {
+        let tally = tally.lock().expect("no worker panics");
+        tally.verdict.failures == 0 && expected.iter().any(|name| !tally.coverage.contains_key(name))
+    };
+    for batch in (1..=EXTRA_BATCHES).take_while(|_| needs_more()) {
+        campaign::run(&Seed::new(format!("{seed}+{batch}")), worlds, false, run_world);
+    }
+    tally.into_inner().expect("no worker panics").print(expected.into_iter())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    /// Runs batches of ten worlds, of which only this one has the expected outcome. Returns the result and the number of worlds.
+    fn with_outcome_in(world: u64) -> (bool, u64) {
+        let worlds = AtomicU64::new(0);
+        let trial = |_: &Seed, _: &Selection| {
+            let has_outcome = worlds.fetch_add(1, Ordering::Relaxed) == world;
+            let coverage = has_outcome.then(|| ("rare".to_owned(), 1)).into_iter().collect();
+            Outcome { violation: None, hosts: 1, coverage, inputs: 0, usage: None }
+        };
+        let expected = std::iter::once("rare".to_owned());
+        let has_passed = campaign(&Seed::new("a"), 10, ("", 1), &Selection::default(), &trial, expected);
+        (has_passed, worlds.into_inner())
+    }
+
+    #[test]
+    fn campaign_runs_more_worlds_until_it_has_covered_all() {
+        assert_eq!(with_outcome_in(3), (true, 10));
+        assert_eq!(with_outcome_in(25), (true, 30));
+        assert_eq!(with_outcome_in(60), (false, 60));
+    }
 }

@@ -248,7 +248,8 @@ fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> boo
         return false;
     }
 
-    let tally = run_worlds(seed, worlds, |seed, tally| {
+    let tally = Mutex::new(Tally::default());
+    campaign::run(seed, worlds, false, |seed| {
         let mut plan = options.draw(seed);
         let Outcome { violation, coverage, inputs, .. } = run::run(&plan, is_traced);
         let failures = tally.lock().expect("no worker panics").add(
@@ -272,6 +273,7 @@ fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> boo
         };
         Some(text + &saved.unwrap_or_default())
     });
+    let tally = tally.into_inner().expect("no worker panics");
 
     let is_full = worlds >= FULL_CAMPAIGN
         && options.omit.is_empty()
@@ -314,13 +316,6 @@ fn keep(plan: &Plan, violation: &Violation, directory: &Path) -> String {
         Ok(()) => format!("the plan is in {}", path.display()),
         Err(error) => format!("cannot save the plan as {}: {error}", path.display()),
     }
-}
-
-/// Runs a world for each of so many seeds, on all cores, and prints what each returns.
-fn run_worlds(seed: &Seed, worlds: u64, run: impl Fn(Seed, &Mutex<Tally>) -> Option<String> + Sync) -> Tally {
-    let tally = Mutex::new(Tally::default());
-    campaign::run(seed, worlds, false, |seed| run(seed, &tally));
-    tally.into_inner().expect("no worker panics")
 }
 
 impl Tally {
