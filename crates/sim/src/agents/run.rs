@@ -323,7 +323,8 @@ impl Run<'_> {
         )
     }
 
-    /// Whether the first host has lost its copy of a key that no voter will serve again. A drain waits for the file of that key.
+    /// Whether the first host may have lost its copy of a secret that no voter will serve again. A drain waits for the file
+    /// with that secret, and then ends unconfirmed.
     fn may_lack_secret(&self) -> bool {
         let plan = self.world.env.plan;
         plan.store == Some(Store::Lost)
