@@ -80,6 +80,8 @@ struct OpenRound {
     is_owed: bool,
     /// Whether that reload wants a further round, unless a program refuses this one.
     precedes_refresh: bool,
+    /// Whether the configuration was read again after it began. Its outcome is then not that of the present entries.
+    is_superseded: bool,
     evidence: Evidence,
 }
 
@@ -154,6 +156,9 @@ impl Group {
         self.files = files;
         self.is_held = false;
         self.owes_round = true;
+        if let Some(running) = &mut self.running {
+            running.is_superseded = true;
+        }
         self.shorten_wait();
     }
 
@@ -314,6 +319,7 @@ impl Group {
             has_values: false,
             is_owed: std::mem::take(&mut self.owes_round),
             precedes_refresh: false,
+            is_superseded: false,
             evidence: Evidence::default(),
         };
 
@@ -550,6 +556,9 @@ impl Group {
                 file.end(end, pause, cx);
                 manifest.on_round_ended(file);
             }
+        }
+        if round.is_superseded {
+            self.files.iter_mut().for_each(|file| file.report.state = None);
         }
         manifest.verdicts.save(cx);
         self.plan_look(is_look, cx.clock.now);

@@ -29,7 +29,7 @@ pub(crate) struct Report<'a>(pub(super) &'a Files);
 /// State of one file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FileReport {
-    /// Outcome of the last attempt to write it since the start or the last reload.
+    /// Outcome of the last attempt to write it that began after the start or the last reload.
     pub(crate) state: Option<FileState>,
     /// The error that has kept it from being written, and since when. It stays while the file is held.
     pub(crate) failure: Option<(Instant, String)>,

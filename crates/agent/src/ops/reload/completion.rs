@@ -114,6 +114,11 @@ fn report_files(findings: &mut Findings, view: View<'_>, cx: &Cx<'_>) {
                 findings.report.waiting.push(format!("{path}: {reason}").into());
             }
             (None, Some(reason)) => findings.report.waiting.push(format!("{path}: {reason}").into()),
+            (None, None) if !files.is_running() => {
+                findings.fail(format!(
+                    "{path} was not updated: the agent is stopping, and writes it at its next start"
+                ));
+            }
             (None, None) => findings.fail(format!("{path} has not been written yet")),
         }
     }

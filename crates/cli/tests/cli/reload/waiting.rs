@@ -2,7 +2,7 @@
 
 use super::{configure, entry, reload, write};
 use crate::support::host::{Host, succeeds, villein};
-use crate::support::{Program, Runtime, wait_until};
+use crate::support::{Program, Runtime, count, wait_until};
 use serde_json::json;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -103,4 +103,27 @@ fn reload_from_a_command_of_a_file_fails_at_once_but_not_after_that_command() {
     succeeds(&host, "tags -set a=b");
     let said = || host.dir.read("inner");
     wait_until("the inner command fails", || said().contains("use 'systemctl reload villein' there"), said);
+}
+
+#[test]
+fn agent_that_stops_during_an_earlier_update_does_not_report_success() {
+    let host = host_with(192, "reload", &format!("test -e DIR/slow || exit 0; {HANGS}"));
+    write(&host, "lb.j2", "old {{ members[0].tags.a | default('') }}\n");
+    reload(&host, "", 0);
+    write(&host, "slow", "");
+    succeeds(&host, "tags -set a=b");
+    wait_until("the earlier update runs", || !host.dir.read("began").is_empty(), || host.agent.output());
+
+    write(&host, "lb.j2", "new {{ members | length }}\n");
+    let mut command = Command::new(Program::Villein.path());
+    command.args(["reload", "-rpc-addr", &host.agent.rpc]).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let client = command.spawn().expect("it runs");
+    let is_applied = || count(&host.agent.output(), "configuration read again") == 2;
+    wait_until("the change is applied", is_applied, || host.agent.output());
+    host.agent.signal("INT");
+    host.agent.wait_for("Gracefully shutting down");
+    write(&host, "go", "");
+
+    let output = client.wait_with_output().expect("it is ours");
+    assert_eq!((output.status.code(), &*host.dir.read("lb.cfg")), (Some(1), "old b\n"), "{output:?}");
 }
