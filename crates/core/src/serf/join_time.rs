@@ -11,6 +11,7 @@
 //! The invariant: these rules never make a node with a past miss an event of its own cluster.
 
 use super::Serf;
+use crate::config::Config;
 use crate::cx::Cx;
 use crate::identity::Identity;
 use crate::limits;
@@ -51,14 +52,15 @@ pub(super) struct JoinTime {
 }
 
 impl JoinTime {
-    pub(super) fn new(replay: bool, Snapshot { restored, is_copy, former, .. }: &Snapshot) -> JoinTime {
-        let knows_no_member =
-            [&restored.alive, &restored.failed, &restored.away].iter().all(|all| all.is_empty());
+    pub(super) fn new(Config { name, replay, .. }: &Config, snapshot: &Snapshot) -> JoinTime {
+        let Snapshot { restored, is_copy, former, .. } = snapshot;
+        // The snapshot of a node that has only ever run alone names that node.
+        let knows_no_member = snapshot.others(name).next().is_none();
         let is_new = *is_copy || knows_no_member && former.is_empty() && restored.event_clock == 0;
         JoinTime {
             is_new,
             was_new: is_new,
-            replay,
+            replay: *replay,
             recently_met: VecDeque::new(),
             unshared: 0,
             sent: VecDeque::new(),

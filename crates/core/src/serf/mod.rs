@@ -209,7 +209,7 @@ impl Serf {
     /// A node that knows no members. The membership layer's first notice makes the node itself a member.
     pub(crate) fn new(config: &Config, snapshot: Snapshot, now: Instant) -> Serf {
         let (join_time, writer) =
-            (JoinTime::new(config.replay, &snapshot), SnapshotWriter::new(config, &snapshot, now));
+            (JoinTime::new(config, &snapshot), SnapshotWriter::new(config, &snapshot, now));
         let Snapshot { restored, delivered, .. } = snapshot;
         let home_addr = SocketAddr::new(config.addr.ip(), config.port);
         let mut serf = Serf {

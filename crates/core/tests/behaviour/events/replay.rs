@@ -190,3 +190,29 @@ fn partitioned_member_gets_the_events_it_missed() {
         assert_eq!(event_names(&mut lab, 3), [""; 0]);
     }
 }
+
+/// A package starts the agent before the operator has told it whom to join, so its snapshot names only itself.
+#[test]
+fn node_that_has_only_run_alone_is_still_new_after_a_restart() {
+    let mut lab = old_cluster(2, true);
+    let with_snapshot = || Config { snapshot: true, ..config("new", 2) };
+    let alone = lab.add(with_snapshot());
+    lab.run_for(Duration::from_secs(5));
+    assert!(lab.disk(alone).text().contains("alive: new"));
+    let again = lab.restart(alone, with_snapshot());
+
+    // It first meets a member that was wiped, so it cannot recognize the old cluster by its strangers.
+    lab.kill(1);
+    let wiped = lab.add(config("node1", 1));
+    lab.cut(0, again);
+    lab.cut(0, wiped);
+    join(&mut lab, again, 1, true);
+    lab.run_for(Duration::from_secs(10));
+    lab.heal();
+    join(&mut lab, again, 0, true);
+    lab.run_for(Duration::from_mins(3));
+
+    lab.event(0, "news", b"");
+    lab.run_for(Duration::from_mins(1));
+    assert_eq!(event_names(&mut lab, again), ["news"]);
+}
