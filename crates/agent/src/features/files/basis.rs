@@ -96,7 +96,8 @@ impl Memory {
                 if cx.clock.now < *due.get_or_insert(cx.clock.now + LONELY_FILES) {
                     return;
                 }
-                View { is_restored: true, ..View::capture(doubted, cx) }
+                let doubted = doubted.iter().cloned().chain(unwritten).collect();
+                View { is_restored: true, ..View::capture(&doubted, cx) }
             }
             Memory::Empty | Memory::Frozen(_) => return,
         };
