@@ -1,5 +1,6 @@
 //! Drains, removals and renames among managed voters. `cargo xtask sim agents --operator` tries them in any order.
 
+use crate::kv::load_balancer;
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, change, initialized, kill, problems, seconds, start};
 use serde_json::json;
@@ -71,6 +72,25 @@ fn first_drain_is_quick_and_the_second_waits_for_the_handover() {
     assert!(listing(&mut cluster, 2).tolerates >= 0);
     cluster.pass(seconds(30));
     assert_eq!(seats(&mut cluster, 2), "n3 n4 n5");
+}
+
+#[test]
+fn drain_waits_for_a_template_that_lacks_its_key_only_if_that_may_name_hosts() {
+    for (template, is_awaited) in [
+        ("{{ kv('a') }}", false),
+        ("{{ kv('a') }} {{ members | length }}", true),
+        ("{{ kv('a') }} {{ leaders.gateway | length }}", true),
+    ] {
+        let cluster = &mut initialized(&[json!({}), load_balancer(template), json!({"voter": false})]);
+        let barrier = AwaitDrain { timeout: seconds(5).as_nanos() as u64, ..AwaitDrain::default() };
+        perform(cluster, 2, &Request::Drain(Drain::default()));
+        let found: Vec<Finding> = ask_on(cluster, (2, CLIENT), &AnyRequest::AwaitDrain(barrier)).unwrap();
+        assert_eq!(
+            found.iter().any(|one| one.what.to_string().contains("/lb")),
+            is_awaited,
+            "{template}: {found:?}"
+        );
+    }
 }
 
 #[test]

@@ -312,24 +312,11 @@ impl Run<'_> {
     fn drain(&mut self, seconds: Option<u64>) -> Result<(), Violation> {
         self.world.drain(HostId(2), Scope::Host, seconds, None);
         self.wait(DRAIN_TIMEOUT * 2, |world| world.env.truth.last_state() != Some(State::Pending))?;
-        let is_right = |state: &State| match state {
-            State::Uncertain => self.may_lack_secret(),
-            state => *state == State::Confirmed,
-        };
-        let state = self.world.env.truth.last_state().filter(|state| !is_right(state));
+        let state = self.world.env.truth.last_state().filter(|state| *state != State::Confirmed);
         self.conclude(
             Rule::DrainSucceeds,
             state.map(|state| format!("a drain ended as {state:?} although no fault was injected")),
         )
-    }
-
-    /// Whether the first host may have lost its copy of a secret that no voter will serve again. A drain waits for the file
-    /// with that secret, and then ends unconfirmed.
-    fn may_lack_secret(&self) -> bool {
-        let plan = self.world.env.plan;
-        plan.store == Some(Store::Lost)
-            && plan.features.has_secrets
-            && self.world.hosts[0].history.has_replaced_disk
     }
 
     fn violation(&self, rule: Rule, what: String) -> Violation {

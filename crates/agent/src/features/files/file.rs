@@ -368,7 +368,9 @@ impl GeneratedFile {
             let hosts = chosen.members.iter().chain(chosen.services.iter().map(|(_, host)| host));
             let hosts = hosts.chain(extras.instances.iter().map(|one| &one.host));
             self.backends.on_made(&self.rule, (hosts.clone(), &self.names), &contents.bytes, cx.services);
-            self.loaded.on_made(hosts.map(|host| host.member.name.clone()).collect(), revision);
+            let named =
+                template.may_name_hosts().then(|| hosts.map(|host| host.member.name.clone()).collect());
+            self.loaded.on_made(named.unwrap_or_default(), revision);
         }
         Ok(contents.bytes)
     }
@@ -465,7 +467,10 @@ impl GeneratedFile {
     pub(super) fn follows_own_host(&self, cx: &Cx<'_>) -> bool {
         self.basis.stale().is_some()
             && match self.rule.source {
-                Source::Template(_) => self.routes_to(&cx.node.local_member(), cx.services),
+                Source::Template(_) => {
+                    let own = cx.node.local_member();
+                    self.selects(&own, cx.services) || self.loaded.may_have(&own)
+                }
                 Source::Format(_) => self.rule.choice.service().is_some(),
                 Source::Key(_) => false,
             }
@@ -662,12 +667,16 @@ impl GeneratedFile {
 
     /// Whether the file routes traffic, and this member may be among its targets, now or still.
     pub(super) fn routes_to(&self, member: &Member, services: &Services) -> bool {
+        let may_name_hosts = self.template.as_ref().is_none_or(Template::may_name_hosts);
+        self.is_from_template()
+            && (may_name_hosts && self.selects(member, services) || self.loaded.may_have(member))
+    }
+
+    /// Whether its template is given this member, or may ask for one of its instances.
+    fn selects(&self, member: &Member, services: &Services) -> bool {
         let has_services = services.provider(&member.name).is_some();
         let may_ask = self.template.as_ref().is_none_or(Template::may_list_services);
-        matches!(self.rule.source, Source::Template(_))
-            && (has_services && may_ask
-                || !self.rule.choice.records(&of_member(member), services).is_empty()
-                || self.loaded.may_have(member))
+        has_services && may_ask || !self.rule.choice.records(&of_member(member), services).is_empty()
     }
 
     pub(super) fn named_services(&self) -> &SortedSet<String> {

@@ -78,6 +78,13 @@ impl Template {
         self.text.contains("members")
     }
 
+    /// Whether its output may name any host, unlike that of a template that reads only keys.
+    pub(crate) fn may_name_hosts(&self) -> bool {
+        self.may_list_members()
+            || self.may_list_services()
+            || ["leaders", "self"].iter().any(|variable| self.text.contains(variable))
+    }
+
     /// The services that its text names, as in `services.web`, in lower case.
     pub(crate) fn named_services(&self) -> SortedSet<String> {
         let Ok(compiled) = self.compile() else { return SortedSet::new() };

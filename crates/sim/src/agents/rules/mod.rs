@@ -140,7 +140,7 @@ pub enum Rule {
     StatusNamesSteps,
     /// The step that the manual gives for it succeeds, and ends both the defect and its problem.
     RemediesWork,
-    /// At rest, a drain and its end succeed, unless a file may wait for a secret that is lost with the store.
+    /// At rest, a drain and its end succeed.
     DrainSucceeds,
 }
 
