@@ -21,11 +21,11 @@ impl Oracle {
             let is_in_place = |(twin, port): (&Twin, &Option<u16>)| {
                 twin.place == Place::Unknown || twin.place == port.map_or(Place::Absent, Place::At)
             };
-            let is_right = host.twins.0.iter().zip(&ports).all(is_in_place)
+            let is_right = host.twins.all.iter().zip(&ports).all(is_in_place)
                 && TWIN_PORTS.into_iter().all(|port| has_right_state(host, port));
             self.require(Rule::NamedInstanceIsMeant, is_right, || {
                 let states = all_seen_by(host, id);
-                format!("after {operation:?}, {} has the ports {ports:?} and the states {states:?}, expected {:?}", name(id), host.twins.0)
+                format!("after {operation:?}, {} has the ports {ports:?} and the states {states:?}, expected {:?}", name(id), host.twins.all)
             })?;
         }
         Ok(())
@@ -34,9 +34,9 @@ impl Oracle {
 
 fn has_right_state(host: &SiteHost, port: u16) -> bool {
     let state = all_seen_by(host, host.id).get(&port).copied();
-    let certain = || host.twins.0.iter().filter(|twin| twin.place == Place::At(port));
+    let certain = || host.twins.all.iter().filter(|twin| twin.place == Place::At(port));
     let possible =
-        || host.twins.0.iter().filter(|twin| [Place::At(port), Place::Unknown].contains(&twin.place));
+        || host.twins.all.iter().filter(|twin| [Place::At(port), Place::Unknown].contains(&twin.place));
     match state {
         None => certain().next().is_none(),
         Some(State::Drained) => possible().any(|twin| twin.may_be_drained),

@@ -54,6 +54,9 @@ pub(super) const ON_PROBLEM: &str = "on-problem";
 pub(super) const DEPLOY: &str = "deploy";
 pub(in crate::agents) const DUTY: &str = "job";
 
+/// Time after a full disk by which an agent has rewritten its files.
+pub(super) const REWRITE: Duration = Duration::from_secs(61);
+
 pub(in crate::agents) const SNAPSHOT: &str = "/var/lib/villein/snapshot";
 pub(super) const REGISTER_TOKEN: &str = "token-of-applications";
 pub(super) const KV_TOKEN: &str = "token-for-all-keys";
@@ -439,6 +442,11 @@ impl SiteHost {
     /// End of the last time in which writes have failed.
     pub(in crate::agents) fn failing_until(&self) -> Instant {
         self.full_until.max(self.unwritable.1)
+    }
+
+    /// Whether its files may lack a change because writes have failed.
+    pub(super) fn is_behind_with_writes(&self, now: Instant) -> bool {
+        self.failing_until() > Instant::ORIGIN && now < self.failing_until() + REWRITE
     }
 
     pub(super) fn image(&self) -> Image {

@@ -350,6 +350,9 @@ impl<'a> SiteWorld<'a> {
             host.boot = if plan.planted == Some(Fault::UnnoticedBoot) { id.0.into() } else { number };
             host.boot_up();
             host.docker.boot(self.now);
+            host.history.has_timers_of_earlier_boot = true;
+        }
+        if host.history.has_timers_of_earlier_boot {
             self.env.truth.on_timers_lost(host, self.now);
         }
         let has_instances = host.files.contains_key(&format!("{}.instances", machine::SNAPSHOT))

@@ -1,7 +1,7 @@
 //! What each operation does to a site. One that is not possible at its time does nothing.
 
 use super::listeners::{Folded, Watcher};
-use super::machine::{DUTY, Image, SNAPSHOT};
+use super::machine::{DUTY, Image, REWRITE, SNAPSHOT};
 use super::readers::Reader;
 use super::secrets::CallKind;
 use super::{Event, SiteWorld};
@@ -29,9 +29,6 @@ pub(super) const PACKAGED_RESTART: &str = "1 villein.service restart running\nKi
 
 /// Exit status after `kill -9`.
 const KILLED: u8 = 137;
-
-/// Time after a full disk by which an agent has rewritten its files.
-const REWRITE: Duration = Duration::from_secs(61);
 
 /// Why an agent has been asked to exit.
 #[derive(Clone, Copy)]
@@ -269,7 +266,7 @@ impl SiteWorld<'_> {
     /// Handlers start their lists anew if their agent could not store what they were told.
     fn on_agent_gone(&mut self, id: HostId, end: End, has_lost_writes: bool) {
         let host = &mut self.hosts[id.index()];
-        let is_behind = host.failing_until() > Instant::ORIGIN && self.now < host.failing_until() + REWRITE;
+        let is_behind = host.is_behind_with_writes(self.now);
         let began = host.ending.map_or(self.now, |ending| ending.since);
         host.history.on_end(end, began..self.now, is_behind || end == End::Crash);
         // A leave is noted in the state files, so an agent that has not read them yet ends as for a restart.
@@ -283,6 +280,8 @@ impl SiteWorld<'_> {
         }
         if is_behind || has_lost_writes {
             host.twins.on_writes_lost();
+        } else {
+            host.history.has_timers_of_earlier_boot = false;
         }
         self.disconnect(id, |_| true);
     }

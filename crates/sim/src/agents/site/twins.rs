@@ -15,13 +15,16 @@ use villein_agent::internal::client::drain::{DrainClient, Order, Step, Target};
 use villein_agent::internal::io::Input;
 use villein_agent::internal::model::drain::DrainReason;
 use villein_agent::io::{Conn, ConnEvent, ConnOp};
-use villein_core::time::Duration;
+use villein_core::time::{Duration, Instant};
 use villein_rpc::internal::{AnyRequest, Deregister};
 
 pub(in crate::agents) const POOL: &str = "pool";
 
 /// Marks the number of a connection of such a client.
 pub(super) const TWIN_CLIENT: u64 = 1 << 43;
+
+/// Time in which an agent begins to write a change to its disk.
+const STORING: Duration = Duration::from_secs(2);
 
 /// A command that waits for its agent.
 pub(super) struct TwinCall {
@@ -60,6 +63,7 @@ impl SiteWorld<'_> {
         };
         let host = &mut self.hosts[id.index()];
         let run = host.run.number;
+        host.twins.unstored_since = Some(self.now);
         host.twin_call = conn.map(|conn| TwinCall { operation, conn, run, response: Default::default() });
     }
 
@@ -103,6 +107,10 @@ impl SiteWorld<'_> {
 
     /// Records the outcome of a host's command if it has ended. Returns the command if it has succeeded.
     pub(in crate::agents) fn follow_twins(&mut self, id: HostId) -> Option<Operation> {
+        if self.has_stored_twins(id) {
+            self.hosts[id.index()].twins.on_stored();
+        }
+
         let host = &self.hosts[id.index()];
         let call = host.twin_call.as_ref()?;
         let is_same_agent = host.exit.is_none() && host.run.number == call.run;
@@ -119,6 +127,17 @@ impl SiteWorld<'_> {
             is_same_agent && (response.split(' ').nth(1) == Some("200") || matches!(reply, Some(Ok(_))));
         self.hosts[id.index()].twins.on_command(operation, has_succeeded);
         has_succeeded.then_some(operation)
+    }
+
+    /// Whether the agent has had the time and the disk to store what the last command has changed.
+    fn has_stored_twins(&self, id: HostId) -> bool {
+        self.working(id).is_some_and(|host| {
+            let has_had_time = |since: Instant| since.max(host.run.frozen_until) + STORING < self.now;
+            host.twin_call.is_none()
+                && host.twins.unstored_since.is_some_and(has_had_time)
+                && !host.is_behind_with_writes(self.now)
+                && !host.has_disk_jobs()
+        })
     }
 
     /// The port of each ID, as the agent lists it; `None` if it refuses.

@@ -4,9 +4,14 @@
 //! names such an ID may act on any instance.
 
 use crate::agents::plan::{Operation, TWIN_PORTS, TWINS};
+use villein_core::time::Instant;
 
 #[derive(Default)]
-pub(in crate::agents) struct Twins(pub(in crate::agents) [Twin; TWINS as usize]);
+pub(in crate::agents) struct Twins {
+    pub(in crate::agents) all: [Twin; TWINS as usize],
+    /// The time of the last command, unless its effect must have reached the disk.
+    pub(in crate::agents) unstored_since: Option<Instant>,
+}
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::agents) struct Twin {
@@ -77,7 +82,7 @@ impl Twins {
 
     /// Registrations end with the boot, and their drains may outlast it.
     pub(in crate::agents) fn on_end_of_boot(&mut self, place: Place) {
-        for twin in self.0.iter_mut().filter(|twin| twin.place != Place::Absent) {
+        for twin in self.all.iter_mut().filter(|twin| twin.place != Place::Absent) {
             twin.place = place;
             twin.is_drained = false;
         }
@@ -85,30 +90,39 @@ impl Twins {
 
     /// The clients of twins do not wait for the confirmation, so their last changes may never have reached the disk.
     pub(in crate::agents) fn on_writes_lost(&mut self) {
-        for twin in &mut self.0 {
+        if self.unstored_since.is_none() {
+            return;
+        }
+        for twin in &mut self.all {
             twin.is_drained = false;
             twin.may_be_drained |= twin.may_have_been_drained;
         }
         self.share_drains();
     }
 
+    /// No drain that has been ended so far can come back.
+    pub(in crate::agents) fn on_stored(&mut self) {
+        self.unstored_since = None;
+        self.all.iter_mut().for_each(|twin| twin.may_have_been_drained = false);
+    }
+
     /// The new disk may have the drains of any earlier time.
     pub(in crate::agents) fn on_disk_replaced(&mut self) {
-        self.0.iter_mut().for_each(|twin| twin.may_be_drained = true);
+        self.all.iter_mut().for_each(|twin| twin.may_be_drained = true);
     }
 
     pub(in crate::agents) fn may_have_drain(&self) -> bool {
-        self.0.iter().any(|twin| twin.may_be_drained)
+        self.all.iter().any(|twin| twin.may_be_drained)
     }
 
     fn twin(&mut self, number: u8) -> &mut Twin {
-        &mut self.0[usize::from(number)]
+        &mut self.all[usize::from(number)]
     }
 
     /// The twins of the instance on which a command with this ID may act.
     fn reached_by(&mut self, named: u8) -> impl Iterator<Item = &mut Twin> {
         let place = self.twin(named).place;
-        self.0
+        self.all
             .iter_mut()
             .filter(move |twin| !matches!(place, Place::At(_)) || place.may_share_port(twin.place))
     }
@@ -116,8 +130,8 @@ impl Twins {
     /// A drain covers all twins at its port, and passes to them.
     fn share_drains(&mut self) {
         let drained: Vec<Place> =
-            self.0.iter().filter(|twin| twin.may_be_drained).map(|twin| twin.place).collect();
-        for twin in &mut self.0 {
+            self.all.iter().filter(|twin| twin.may_be_drained).map(|twin| twin.place).collect();
+        for twin in &mut self.all {
             twin.may_be_drained |= drained.iter().any(|place| place.may_share_port(twin.place));
         }
     }
