@@ -231,7 +231,7 @@ impl SiteWorld<'_> {
         let host = &mut self.hosts[id.index()];
         if host.exit.is_none() && host.ending.is_none() {
             host.ending = Some(Ending { job, pause, since: self.now });
-            host.history.on_signal(job != RESTART);
+            host.history.on_signal(job != RESTART, self.now);
             self.post(id, Duration::ZERO, Input::Signal(Signal::Terminate));
         }
     }

@@ -38,8 +38,10 @@ pub(in crate::agents) struct History {
     pub(in crate::agents) run_without_catalog: Option<u64>,
     /// Whether its snapshot had no results of checks from this boot, as after a leave.
     pub(in crate::agents) lacks_results: bool,
-    /// The last time at which it was not a member by its own will; `NEVER` while it is not.
-    left_until: Instant,
+    /// The times in which it was not a member by its own will. The last one ends `NEVER` while its agent is leaving.
+    leaves: Vec<Range<Instant>>,
+    /// The last time at which news of any other host can have reached it; `NEVER` while it can.
+    heard_until: Instant,
     /// Whether its agent has started after a boot or a leave, so that no stored result of a check counts.
     pub(in crate::agents) is_fresh: bool,
     /// Whether the last of its earlier agents that has reached another host has announced a leave or a shutdown.
@@ -91,9 +93,9 @@ impl History {
         self.heard.clear();
     }
 
-    pub(in crate::agents) fn on_signal(&mut self, is_leave: bool) {
+    pub(in crate::agents) fn on_signal(&mut self, is_leave: bool, now: Instant) {
         if is_leave {
-            self.left_until = Instant::NEVER;
+            self.leaves.push(now..Instant::NEVER);
         }
     }
 
@@ -101,8 +103,8 @@ impl History {
         if has_lost_state {
             self.forgot_at = time.end;
         }
-        if self.left_until == Instant::NEVER {
-            self.left_until = time.end;
+        if let Some(leave) = self.leaves.last_mut().filter(|leave| leave.end == Instant::NEVER) {
+            leave.end = time.end;
         }
         self.is_fresh = end == End::Leave && !has_lost_state;
         if self.absence.as_ref().is_none_or(|absence| absence.end == End::Restart) {
@@ -148,11 +150,11 @@ impl History {
     }
 
     pub(in crate::agents) fn has_ever_left(&self) -> bool {
-        self.left_until > Instant::ORIGIN
+        !self.leaves.is_empty()
     }
 
     pub(super) fn has_left_since(&self, time: Instant) -> bool {
-        self.left_until >= time
+        self.leaves.last().is_some_and(|leave| leave.end >= time)
     }
 }
 
@@ -167,8 +169,10 @@ impl SiteHost {
 
     /// Whether its last news of another host may be that it has left.
     pub(in crate::agents) fn may_believe_left(&self, other: &SiteHost) -> bool {
-        let met = self.history.met.get(&other.id);
-        met.is_some_and(|met| other.history.has_left_since(*met)) && self.history.may_have_bad_news(other.id)
+        let Some(met) = self.history.met.get(&other.id) else { return false };
+        let may_have_heard =
+            |leave: &Range<Instant>| leave.end >= *met && leave.start <= self.history.heard_until;
+        other.history.leaves.iter().any(may_have_heard) && self.history.may_have_bad_news(other.id)
     }
 }
 
@@ -215,8 +219,9 @@ impl SiteWorld<'_> {
         // The isolation of one host makes no other one look bad to those that hear anything.
         let has_link_fault = self.env.truth.link_faults_end().is_some_and(|end| now <= end);
 
-        let mut changes = Vec::new();
+        let (mut hearing, mut changes) = (Vec::new(), Vec::new());
         for host in self.hosts.iter().filter(|host| host.exit.is_none() && is_heard(host.id)) {
+            hearing.push(host.id);
             for other in self.hosts.iter().filter(|other| other.id != host.id) {
                 let is_bad = !working.contains(&other.id) || has_link_fault || is_isolated(other.id);
                 if is_bad != host.history.may_have_bad_news(other.id)
@@ -225,6 +230,10 @@ impl SiteWorld<'_> {
                     changes.push((host.id, other.id, is_bad));
                 }
             }
+        }
+        for host in &mut self.hosts {
+            host.history.heard_until =
+                if hearing.contains(&host.id) { Instant::NEVER } else { now.min(host.history.heard_until) };
         }
         for (id, other, is_bad) in changes {
             let news = &mut self.hosts[id.index()].history.bad_news;
