@@ -16,6 +16,7 @@ pub(crate) mod grpc;
 mod next;
 mod orphans;
 mod output;
+mod predecessors;
 pub(crate) mod probe;
 mod prober;
 pub(crate) mod program;
@@ -25,6 +26,7 @@ mod shell;
 use self::next::NextChild;
 use self::orphans::Waited;
 use self::output::BoundedOutput;
+use self::predecessors::Predecessors;
 use self::probe::Exchange;
 use self::prober::{Check, Job, Prober, Task};
 use self::shell::ParentPipes;
@@ -65,6 +67,7 @@ struct Shared {
     inbox: Sender,
     groups: Groups,
     waited: Waited,
+    predecessors: Predecessors,
     /// Descriptors that are open in the agent, and closed in a child before it runs its program.
     private: Arc<[RawFd]>,
 }
@@ -82,7 +85,8 @@ impl Children {
 
     fn with(inbox: Sender, waited: Waited) -> Children {
         let groups = Groups::default();
-        let shared = Shared { inbox, groups, waited, private: Arc::default() };
+        let shared =
+            Shared { inbox, groups, waited, predecessors: Predecessors::default(), private: Arc::default() };
         Children {
             places: Arc::new(()),
             shared,
@@ -111,9 +115,10 @@ impl Children {
         entry: Option<events_file::Entry>,
     ) -> Result<(), String> {
         self.has_room()?;
-        let (group, spawn) = (spawn.own_group.then(|| self.shared.groups.expect(id)), spawn.clone());
+        let (group, mut spawn) = (spawn.own_group.then(|| self.shared.groups.expect(id)), spawn.clone());
         let next = self.next.clone();
         self.start_thread(move |shared, place| {
+            shared.predecessors.take_turn(&mut spawn);
             let (mut id, mut running) = (id, shared.start(&spawn, group, entry));
             loop {
                 let seen = wait_with_output(running, &shared.waited);

@@ -127,3 +127,27 @@ fn agent_that_stops_during_an_earlier_update_does_not_report_success() {
     let output = client.wait_with_output().expect("it is ours");
     assert_eq!((output.status.code(), &*host.dir.read("lb.cfg")), (Some(1), "old b\n"), "{output:?}");
 }
+
+#[test]
+fn next_agent_reloads_only_after_the_command_that_its_predecessor_has_left_running() {
+    // Only the first run is slow, and it loads what it has read before.
+    let slow = format!("if rm DIR/slow; then {HANGS}; fi");
+    let command = format!("contents=$(cat DIR/lb.cfg); {slow}; echo $contents >>DIR/loaded");
+    for (net, signal) in [(193, "TERM"), (194, "KILL")] {
+        let mut host = host_with(net, "reload", &command);
+        configure(&host, &json!({"files": [entry(&json!({"reload": command, "at_least": 0}))]}));
+        write(&host, "slow", "");
+        let mut client = hanging_reload(&host);
+        write(&host, "lb.j2", "{{ self.name }}\n");
+        host.restart(signal);
+        client.wait().expect("it is ours");
+        wait_until("the file is written", || host.dir.read("lb.cfg") == "one\n", || host.agent.output());
+
+        let drain = villein(&host, "drain -timeout=2s");
+        assert_eq!((drain.status, &*host.dir.read("loaded")), (Some(1), ""), "{drain:?}");
+
+        write(&host, "go", "");
+        succeeds(&host, "drain");
+        assert!(host.dir.read("loaded").starts_with("1\none\n"), "{}", host.dir.read("loaded"));
+    }
+}
