@@ -17,7 +17,8 @@ const SILENCE_IN_PIPE: Duration = Duration::from_secs(30);
 
 pub(super) const UNCHANGED: &str = "Nothing was changed.";
 
-const APPLIED: &str = "The change was applied, but its result is unknown. See 'villein status'.";
+const APPLIED: &str = "The change was applied, but its result is unknown. A stopped agent updates its generated files at its next \
+                       start. When it answers again, see 'villein status'.";
 
 const UNKNOWN: &str = "It is unknown whether the change was applied. When the agent answers again, 'villein reload -dry-run' \
                        shows what is still to change.";
