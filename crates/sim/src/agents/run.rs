@@ -17,7 +17,7 @@ use villein_rpc::request::StatusOf;
 use villein_sorted::internal::SortedMap;
 
 /// Time between two checks of the rules.
-const LOOK: Duration = Duration::from_millis(100);
+pub(super) const LOOK: Duration = Duration::from_millis(100);
 
 /// Time after the last operation by which every fault is over.
 const LONGEST_FAULT: Duration = Duration::from_secs(80);

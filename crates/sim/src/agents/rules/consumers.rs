@@ -2,6 +2,7 @@
 
 use super::{Oracle, Rule, SLACK, Verdict};
 use crate::agents::plan::{name, time};
+use crate::agents::run::LOOK;
 use crate::agents::site::consumers::Consumer;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::instances::{Instance, label, service_at};
@@ -181,7 +182,12 @@ impl Memory {
             // The operator's word needs no contact with the cluster.
             let is_removed = is_written && world.env.truth.has_removed(host.id, instance.0, world.now);
 
-            if is_wrong || lags || is_unobserved || is_removed {
+            // It may have seen a restart begin as a leave, between its last answer and the start of its doubt.
+            let is_last_news = host.answers.http.is_none()
+                && world.now <= self.listed_at + LOOK
+                && world.hosts[instance.0.index()].is_ending();
+
+            if is_wrong || lags || is_unobserved || is_removed || is_last_news {
                 self.unwritten.insert(*instance, world.now);
             }
         }

@@ -439,6 +439,11 @@ impl SiteHost {
         self.snapshot = Disk::with(&bytes);
     }
 
+    /// Whether its agent has been asked to exit, and no other one has started since.
+    pub(in crate::agents) fn is_ending(&self) -> bool {
+        self.ending.is_some()
+    }
+
     /// End of the last time in which writes have failed.
     pub(in crate::agents) fn failing_until(&self) -> Instant {
         self.full_until.max(self.unwritable.1)
