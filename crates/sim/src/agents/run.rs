@@ -249,6 +249,11 @@ impl Run<'_> {
 
     fn check_status(&mut self) -> Result<(), Violation> {
         self.wait(RECOVERY, |world| !status::awaits_removal(world))?;
+        if status::lacks_removal(&self.world) {
+            self.wait(status::LATE_SPREAD, |world| !status::lacks_removal(world))?;
+            // `status` reuses the answers of its last round.
+            self.wait(STATUS_PAUSE, |_| false)?;
+        }
         self.ask_status()?;
         if status::outages(&self.world).is_some() {
             // A notifying host reuses the answers of its last survey, which may precede the recovery.

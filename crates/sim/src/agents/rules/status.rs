@@ -14,14 +14,20 @@ use crate::agents::truth::instances::{Target, service_at};
 use crate::network::HostId;
 use villein_agent::internal::model::service::State;
 use villein_agent::internal::model::status_items::title;
+use villein_core::member::Status;
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::SortedSet;
 
 /// Time for which `status` must report a service that has vanished. The manual has 10 minutes.
 const MISSED: Duration = Duration::from_mins(9);
 
-/// Time in which a removal reaches all agents after a partition. Its gossip is over, so only their periodic exchanges carry it.
+/// Time in which a removal nearly always reaches all agents after a partition. Its gossip is over, so only their periodic
+/// exchanges carry it.
 const SPREAD: Duration = Duration::from_mins(4);
+
+/// Further time for an agent that has had none of those. They are skipped at random, which happens for all that time to about one
+/// agent in 100,000.
+pub(in crate::agents) const LATE_SPREAD: Duration = Duration::from_mins(6);
 
 /// Whether `status` must report a host as failed; `None` if no agent need know how it has ended.
 fn has_failed(world: &SiteWorld<'_>, host: &SiteHost) -> Option<bool> {
@@ -75,6 +81,16 @@ fn has_spread(world: &SiteWorld<'_>, removal: &Removal) -> bool {
 pub(in crate::agents) fn awaits_removal(world: &SiteWorld<'_>) -> bool {
     let mut removals = world.hosts.iter().flat_map(|host| removals_of(world, host));
     removals.any(|removal| spread_at(world, removal).is_some_and(|at| at > world.now))
+}
+
+/// Whether an agent still has a host as failed whose `force-leave` should have reached it.
+pub(in crate::agents) fn lacks_removal(world: &SiteWorld<'_>) -> bool {
+    let is_removed = |host: &&SiteHost| removals_of(world, host).any(|removal| has_spread(world, removal));
+    world.hosts.iter().filter(is_removed).any(|removed| {
+        let mut members =
+            present(world).filter_map(|host| host.agent.node().member(name(removed.id).as_bytes()));
+        members.any(|member| member.status == Status::Failed)
+    })
 }
 
 /// Whether some agent must remember that [`BATCH`] has had an instance.
