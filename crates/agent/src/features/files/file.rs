@@ -368,6 +368,7 @@ impl GeneratedFile {
             let hosts = chosen.members.iter().chain(chosen.services.iter().map(|(_, host)| host));
             let hosts = hosts.chain(extras.instances.iter().map(|one| &one.host));
             self.backends.on_made(&self.rule, (hosts.clone(), &self.names), &contents.bytes, cx.services);
+            // A template is given the selected hosts even if it reads none, and no drain must wait for it then.
             let named =
                 template.may_name_hosts().then(|| hosts.map(|host| host.member.name.clone()).collect());
             self.loaded.on_made(named.unwrap_or_default(), revision);
@@ -467,6 +468,7 @@ impl GeneratedFile {
     pub(super) fn follows_own_host(&self, cx: &Cx<'_>) -> bool {
         self.basis.stale().is_some()
             && match self.rule.source {
+                // Unlike a drain, this includes a template that reads only keys: it can still follow those.
                 Source::Template(_) => {
                     let own = cx.node.local_member();
                     self.selects(&own, cx.services) || self.loaded.may_have(&own)

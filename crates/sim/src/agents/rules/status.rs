@@ -25,8 +25,8 @@ const MISSED: Duration = Duration::from_mins(9);
 /// exchanges carry it.
 const SPREAD: Duration = Duration::from_mins(4);
 
-/// Further time for an agent that has had none of those. They are skipped at random, which happens for all that time to about one
-/// agent in 100,000.
+/// Further time for an agent that has had no such exchange. They are skipped at random, so by estimate one agent in 100,000 has
+/// none in both times together.
 pub(in crate::agents) const LATE_SPREAD: Duration = Duration::from_mins(6);
 
 /// Whether `status` must report a host as failed; `None` if no agent need know how it has ended.

@@ -46,7 +46,7 @@ pub(in crate::agents) struct History {
     pub(in crate::agents) is_fresh: bool,
     /// Whether the last of its earlier agents that has reached another host has announced a leave or a shutdown.
     follows_leave: bool,
-    /// Whether no agent of this boot may have stored how long its drains last from now on.
+    /// Whether the disk may still have the timers of drains from before this boot, because every agent since has lost writes.
     pub(in crate::agents) has_timers_of_earlier_boot: bool,
     /// Whether these operations have ever happened to it.
     pub(in crate::agents) has_stepped_clock: bool,
