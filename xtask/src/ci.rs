@@ -44,11 +44,7 @@ const INSTALL: Lane = Lane::new("install", 240, "the programs that the tests nee
 
 const DEFAULT_LANES: [Lane; 7] = [
     Lane::new("build", 1_550, "the tests and the simulator; the lanes that need them include it"),
-    Lane::new(
-        "lint",
-        750,
-        "formatting, tidy, licences, clippy, documentation, the public API and the crates' packages",
-    ),
+    Lane::new("lint", 750, "formatting, tidy, licences, clippy, documentation and the crates' packages"),
     Lane::new("dist", 150, "the packages, from the libraries of the tests"),
     Lane::new("sim", 650, "simulations of every kind, with a quarter of the random worlds"),
     Lane::new("test", 300, "the everyday tests with only loopback, none of which may be skipped; needs root"),

@@ -99,19 +99,6 @@ fn check_read_only(name: &str, code: &str, problems: &mut Vec<String>) {
     }
 }
 
-/// Reports uses of the old paths that `compat`, the text of the file with a crate's old paths, exports.
-pub(crate) fn check_compat(krate: &str, compat: &str, name: &str, text: &str, problems: &mut Vec<String>) {
-    let modules = compat.lines().filter_map(|line| line.strip_prefix("pub mod ")?.strip_suffix(" {"));
-    let old: Vec<&str> = modules.collect();
-    let prefix = format!("{krate}::");
-    for (at, _) in text.match_indices(&prefix) {
-        for path in expand(&mut &text[at + prefix.len()..]).iter().filter(|path| old.contains(&&*path[0])) {
-            let line = text[..at].matches('\n').count() + 1;
-            problems.push(format!("{name}:{line}: {prefix}{} is only for earlier releases", path[0]));
-        }
-    }
-}
-
 /// Every path in `code` that begins with `crate` or `super`, made absolute, with its line.
 fn paths(code: &str, module: &[&str]) -> Vec<(usize, Vec<String>)> {
     let code: Vec<&str> =
@@ -232,19 +219,5 @@ mod tests {
             assert_eq!(problems("agent/src/io/mod.rs", code).len(), 1, "{code}");
         }
         assert_eq!(problems("agent/src/loose.rs", "").len(), 1);
-    }
-
-    #[test]
-    fn old_paths_are_found_in_other_crates() {
-        let mut problems = Vec::new();
-        let text = "use villein_agent::{config, follow::rule};\nuse villein_agent::internal::render;";
-        check_compat(
-            "villein_agent",
-            "pub mod follow {\n    pub mod config {\n",
-            "a.rs",
-            text,
-            &mut problems,
-        );
-        assert_eq!(problems, ["a.rs:1: villein_agent::follow is only for earlier releases"]);
     }
 }

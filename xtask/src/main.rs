@@ -51,7 +51,6 @@ Check it:
     test --extended [AREA ...]
                               Run the tests that take minutes each, which CI leaves out
     tidy                      Check file and function lengths, layering, names, leftovers and links
-    api [record VERSION]      Check that the public Rust API is compatible with every release
     portability [DIR]         Check the library for macOS, and test it with its oldest Rust, from rustup or DIR
     arm64 [DIR]               Cross-build the arm64 package, with the Rust in DIR, and check it under qemu-user
     demo --check PATH         Check a binary with the demo's cluster, and exit
@@ -70,7 +69,6 @@ fn main() -> ExitCode {
             println!("{}", help());
             true
         }
-        ["api", ref arguments @ ..] => cargo::run_tool("api-check", &[], arguments),
         ["arm64"] => report(arm64::run(None)),
         ["arm64", arm64::IN_NAMESPACE] => report(arm64::run_in_namespace()),
         ["arm64", directory] => report(arm64::run(Some(directory))),

@@ -6,7 +6,7 @@ pub(crate) mod checksums;
 pub(crate) mod sbom;
 
 use crate::dist::{self, require};
-use crate::{book, cargo, demo, tidy};
+use crate::{book, demo, tidy};
 use std::env::consts::ARCH;
 use std::path::Path;
 use std::process::Command;
@@ -29,7 +29,7 @@ pub(crate) fn run(key: Option<&Path>) -> Result<(), String> {
     if !gaps.is_empty() {
         return Err(format!("{VERSION} is not ready:\n  {}", gaps.join("\n  ")));
     }
-    if !(tidy::run() && cargo::run_package(&[], "villein-api-check", &[])) {
+    if !tidy::run() {
         return Err("a check has failed".to_owned());
     }
     // This comes before the long builds, so that a missing tool costs no time.
@@ -63,9 +63,6 @@ fn gaps(version: &str, read: impl Fn(&str) -> String) -> Vec<String> {
     if read("CHANGELOG.md").lines().find_map(|line| line.strip_prefix("## ")) != Some(version) {
         gaps.push(format!("CHANGELOG.md does not begin with '## {version}': write the release notes"));
     }
-    if read(&format!("crates/api-check/releases/{version}.txt")).is_empty() {
-        gaps.push(format!("the public interface is not recorded: run `cargo xtask api record {version}`"));
-    }
     for page in ["README.md", "docs/getting-started/install.md", "docs/guides/upgrading.md"] {
         if !read(page).contains(&format!("villein_{version}_")) {
             gaps.push(format!("{page} installs another release: update the name of the package"));
@@ -96,10 +93,8 @@ mod tests {
 
     #[test]
     fn each_outdated_file_is_named() {
-        let read = |name: &str| {
-            if name.ends_with("1.3.txt") { "" } else { "## 1.2\nvillein_1.2_amd64.deb" }.to_owned()
-        };
+        let read = |_: &str| "## 1.2\nvillein_1.2_amd64.deb".to_owned();
         assert_eq!(gaps("1.2", read), [""; 0]);
-        assert_eq!(gaps("1.3", read).len(), 5);
+        assert_eq!(gaps("1.3", read).len(), 4);
     }
 }

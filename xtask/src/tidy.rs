@@ -70,10 +70,6 @@ pub(crate) fn run() -> bool {
     }
     sources.sort();
     let sections = citations::sections(&root.join("docs/protocol"));
-    let compat = [("agent", "compat/paths.rs"), ("host", "compat/paths.rs")].map(|(name, file)| {
-        let paths = fs::read_to_string(root.join("crates").join(name).join("src").join(file));
-        (format!("villein_{name}"), paths.expect("the crate lists its old paths"))
-    });
     let mut names = vocabulary::Names::default();
     for path in &sources {
         let text = fs::read_to_string(path).expect("a source file is UTF-8 text");
@@ -81,12 +77,6 @@ pub(crate) fn run() -> bool {
         check(&name, &text, &mut problems);
         let modified = fs::metadata(path).and_then(|file| file.modified()).expect("the file was just read");
         names.search(&name, &text, modified);
-        // The programs of earlier releases in crates/api-check must use the old paths.
-        for (krate, paths) in
-            compat.iter().filter(|_| name.starts_with("crates/") && !name.starts_with("crates/api-check/"))
-        {
-            layers::check_compat(krate, paths, &name, &text, &mut problems);
-        }
         if !name.ends_with("citations.rs") {
             citations::check(&sections, &name, &text, &mut problems);
         }

@@ -55,7 +55,7 @@ pub(crate) struct Names(Vec<(SystemTime, String)>);
 impl Names {
     /// Searches one source file. Files that exist to keep released names are exempt.
     pub(crate) fn search(&mut self, file: &str, text: &str, modified: SystemTime) {
-        if file.contains("compat") || file.starts_with("crates/api-check/tests/") {
+        if file.contains("compat") {
             return;
         }
         let mut is_test = false;

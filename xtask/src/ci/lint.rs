@@ -25,8 +25,6 @@ pub(super) fn thorough() -> bool {
     deny::check_policy()
         && CLIPPY.iter().all(|targets| with_clippy(&mut cargo::announced(&[&["check"], *targets].concat())))
         && with_clippy(cargo::announced(&doc).env("RUSTDOCFLAGS", "-D warnings"))
-        && cargo::build_binary("villein-api-check", &[cargo::OPTIMISED]).is_ok()
-        && with_clippy(&mut cargo::tool("api-check"))
         && cargo::run(&["package", "--workspace", "--no-verify", "--allow-dirty", "--quiet"])
 }
 

@@ -4,7 +4,9 @@ mod connection;
 mod embedded;
 mod examples;
 mod guest;
+mod programs;
 mod simulated;
+mod simulated_programs;
 mod simulator;
 #[path = "../support/mod.rs"]
 mod support;

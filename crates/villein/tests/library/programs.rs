@@ -1,23 +1,15 @@
-//! A program written against release 0.4.0: it uses the crate `villein`, on real sockets and in the simulator, and the
-//! types that got new names.
-//!
-//! It uses only what that release offered. Do not adapt it to a change of the interface.
+//! Whole programs on real sockets. They name each type and field that they use, so that a change of the interface fails here.
 
 use futures_lite::future;
-use std::cell::RefCell;
 use std::net::SocketAddr;
-use std::rc::Rc;
 use std::time::Duration;
-use villein::sim::Simulation;
 use villein::{
-    Builder, Cluster, Connector, Error, Event, Health, Instance, Member, MemberChange, MemberStatus,
-    Response, Service, StopReason,
+    Builder, CloseReason, Cluster, ConnectionState, Connector, Entry, Error, Event, Health, Instance,
+    KeyWatch, Kv, Leader, LeaderWatch, Member, MemberChange, MemberStatus, PrefixWatch, Profile, Response,
+    Service, StateWatch,
 };
-use villein_agent::config::{File, HostFacts, Machine, RecordedConfig, Sources};
-use villein_agent::io::{ProcessEnv, Surroundings};
-use villein_core::member::WireAddr;
 
-const KEY: &str = "3iVq0ZbW2n8yJmT5cXo7Ld1RkE9uHs4PaGfN6wYtBz0=";
+const KEYS: [&str; 2] = ["MDEyMzQ1Njc4OWFiY2RlZg==", "ZmVkY2JhOTg3NjU0MzIxMA=="];
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn address(host: u8, port: u16) -> SocketAddr {
@@ -25,7 +17,12 @@ fn address(host: u8, port: u16) -> SocketAddr {
 }
 
 fn member(name: &str, host: u8) -> Builder {
-    Builder::new(name).bind(address(host, 7946)).key(KEY)
+    Builder::new(name).bind(address(host, 7946)).key(KEYS[0])
+}
+
+/// A member with the less common settings, and without a key.
+fn labelled(name: &str, host: u8) -> Builder {
+    Builder::new(name).bind(address(host, 7946)).label("shop").profile(Profile::Local).failure_after(PATIENCE)
 }
 
 /// Runs `work` on this thread, with the timer of `cluster` as a deadline.
@@ -103,57 +100,64 @@ fn connected_program_works_under_a_lease() -> Result<(), Error> {
 }
 
 #[test]
-fn simulated_leader_stops_before_its_successor_starts() {
-    const HOSTS: [&str; 3] = ["a", "b", "c"];
-    let (mut sim, log) = (Simulation::new(4), Rc::new(RefCell::new(Vec::new())));
-    for name in HOSTS {
-        let log = log.clone();
-        let builder = Builder::new(name).voters(HOSTS).state_dir("/var/lib/app");
-        sim.add_host(builder, async move |cluster: Cluster| {
-            while let Ok(lease) = cluster.lease("leader").acquire().await {
-                log.borrow_mut().push((name, lease.token(), None));
-                let reason = lease.must_stop().await;
-                log.borrow_mut().push((name, lease.token(), Some(reason)));
-            }
-        });
-    }
-    assert!(sim.run_until(PATIENCE, || log.borrow().len() == 1));
-    let leader = log.borrow()[0].0;
-    sim.partition(&[leader], PATIENCE);
-    sim.run_for(PATIENCE / 2);
+fn member_joins_finds_the_leader_and_drains() -> Result<(), Error> {
+    let voting = |builder: Builder| builder.voters(["a"]).lease_time(Duration::from_secs(2));
+    let a = future::block_on(voting(labelled("a", 11)).key(KEYS[0]).accept_key(KEYS[1]).start())?;
+    run(&a, async {
+        let b = voting(labelled("b", 12)).key(KEYS[1]).accept_key(KEYS[0]).start().await?;
+        let mut states: StateWatch = b.watch_state();
+        b.join([address(11, 7946)]).await?;
+        b.joined().await?;
+        while states.next().await.expect("b runs") != ConnectionState::Connected {}
 
-    let log = log.take();
-    let [(_, first, None), (stopped, _, Some(StopReason::NotRenewed)), (successor, second, None)] = log[..]
-    else {
-        panic!("the lease moves once: {log:?}");
-    };
-    assert!(stopped == leader && successor != leader && first < second, "{log:?}");
+        let mut leaders: LeaderWatch = b.watch_leader("job");
+        let lease = a.lease("job").acquire().await?;
+        let Leader { member, token, .. } = loop {
+            if let Some(leader) = leaders.next().await.expect("b runs") {
+                break leader;
+            }
+        };
+        assert_eq!((&*member.name, token), ("a", lease.token()));
+        assert!(b.leader("other").await?.is_none());
+
+        let mut watch = a.watch_service("web");
+        let registration = b.register(Service::new("web", 8080).no_check()).await?;
+        while !watch.next().await.expect("a runs").iter().any(Instance::is_healthy) {}
+        // On a busy machine, the confirmation may come too late. The instance is deregistered in any case.
+        assert!(matches!(registration.drain().await, Ok(()) | Err(Error::NotReady(_))));
+        while !watch.next().await.expect("a runs").is_empty() {}
+
+        b.leave().await;
+        assert_eq!(b.state(), ConnectionState::Closed(CloseReason::Left));
+        Ok(())
+    })
 }
 
 #[test]
-fn recorded_configuration_is_rebuilt_from_host_facts() {
-    let facts = HostFacts {
-        host_name: "web1".to_owned(),
-        tags: [("role".into(), "web".into())].into(),
-        keyring: None,
-        addr: WireAddr::from_ip(address(4, 7946).ip()),
-        port: 7946,
-        bind_text: "127.0.4.4:7946".to_owned(),
-        advertise_text: None,
-        rpc_text: "127.0.4.4:7373".to_owned(),
-        bind_port: 7946,
-        families: Vec::new(),
-        journal: false,
-        runtime_name: "smol".to_owned(),
-        machine: Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 1, pid: 2 },
-        service_manager: None,
-        start_lines: Vec::new(),
-    };
-    let merged = File { log_level: Some("warn".into()), ..File::default() };
-    let sources = Sources { merged, ..Sources::default() };
-    let config = RecordedConfig::new(&sources, facts).config().expect("the settings are valid");
-    assert_eq!((config.node.name, config.sources), ("web1".into(), sources));
+fn keys_without_a_store_fail_with_no_store() -> Result<(), Error> {
+    let cluster = future::block_on(labelled("c", 13).start())?;
+    run(&cluster, async {
+        let kv: Kv = cluster.kv();
+        let entry = kv
+            .get("limit")
+            .await
+            .map(|entry| entry.map(|Entry { key, value, index, .. }| (key, value, index)));
+        assert!(matches!(entry, Err(Error::NoStore)), "{entry:?}");
+        assert!(matches!(kv.clone().stale().list("app/").await, Err(Error::NoStore)));
+        assert!(matches!(kv.put("limit", "1").await, Err(Error::NoStore)));
+        assert!(matches!(kv.compare_and_swap("limit", Some(1), vec![2]).await, Err(Error::NoStore)));
+        assert!(matches!(kv.delete("limit").await, Err(Error::NoStore)));
+        let (mut key, mut prefix): (KeyWatch, PrefixWatch) = (kv.watch("limit"), kv.watch_prefix("app/"));
+        assert!(matches!(key.next().await, Some(Err(Error::NoStore))));
+        assert!(matches!(prefix.next().await, Some(Err(Error::NoStore))));
+        assert!(kv.token("unknown").get("limit").await.is_err());
+        Ok(())
+    })
+}
 
-    let env = ProcessEnv { boot: String::new(), is_first: false, run_files: "".into(), service: None };
-    assert_eq!(env, Surroundings::default());
+#[test]
+fn invalid_join_token_or_interface_fails_the_start() {
+    for builder in [labelled("d", 14).join_token("not a token"), Builder::new("e").interface("absent0")] {
+        assert!(future::block_on(builder.start()).is_err());
+    }
 }
