@@ -5,6 +5,7 @@
 
 mod since_0_7;
 mod since_0_8;
+mod since_0_9;
 
 use crate::client::exec::{Proof, Selector, Statement, hash};
 use crate::model::alerts::{Alert, AlertId, Exchange, Group, Ledger, State};

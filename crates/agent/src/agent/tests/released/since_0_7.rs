@@ -154,7 +154,7 @@ fn codes_are_known_and_keep_their_alert_ids() {
 }
 
 /// A ledger with each kind of end, and with one alert that has no details.
-fn ledger() -> Ledger {
+pub(super) fn ledger() -> Ledger {
     let details = |end| Details {
         code: "instance-failing".into(),
         name: "web".into(),
