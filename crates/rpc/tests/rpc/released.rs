@@ -1,12 +1,14 @@
-//! The requests and replies that releases 0.6.0 to 0.8.0 have added. During an upgrade, a command and its agent are of different releases.
+//! The requests and replies that releases 0.6.0 to 0.9.0 have added. During an upgrade, a command and its agent are of different releases.
 
 use std::fmt::Debug;
 use villein_rpc::Decoder;
 use villein_rpc::internal::config::{ConfigValue, Configuration};
 use villein_rpc::internal::kv::{self, KvOp, KvReply, KvRequest};
-use villein_rpc::internal::problems::{Finding, Status, StatusFault};
+use villein_rpc::internal::problems::{
+    Finding, HostHealth, JobStatus, SiteStatus, Status, StatusFault, site_health,
+};
 use villein_rpc::internal::reload::{
-    self, Change, CheckRun, FileChange, Harm, Reload, ReloadReport, SettingChange,
+    self, Change, CheckRun, FileChange, Harm, Progress, Reload, ReloadReport, SettingChange,
 };
 use villein_rpc::internal::{
     AnyReply, AnyRequest, ChangeVoters, DismissMoves, DutyAddresses, DutyList, ExecProof, Expel, Expelled,
@@ -18,6 +20,7 @@ use villein_rpc::response::{FromReply, Trace};
 const RELEASED: &str = include_str!("../golden/0.6.0.txt");
 const RELEASED_0_7: &str = include_str!("../golden/0.7.0.txt");
 const RELEASED_0_8: &str = include_str!("../golden/0.8.0.txt");
+const RELEASED_0_9: &str = include_str!("../golden/0.9.0.txt");
 
 /// The line of a request, whose bytes must decode to the same request.
 fn request_line(request: &AnyRequest) -> String {
@@ -288,4 +291,47 @@ fn kv_lines() -> Vec<String> {
     let mut lines = Vec::from([EXPORT, IMPORT, FORCE, ENCRYPT].map(request));
     lines.push(reply_line("kv", AnyReply::Kv, &refusal));
     lines
+}
+
+#[test]
+fn messages_of_0_9_decode_and_are_sent_unchanged() {
+    let lines = [progress_lines(), vec![sites_line()]];
+    assert_eq!(lines.concat(), RELEASED_0_9.lines().collect::<Vec<_>>());
+}
+
+fn progress_lines() -> Vec<String> {
+    let request = Reload { wants_progress: true, caller: "caller".into(), ..Reload::default() };
+    let progress = Progress { awaits: "awaits".into(), is_applied: true };
+    let report = ReloadReport {
+        checks: vec![CheckRun { kind: "site".into(), name: "www".into(), ..CheckRun::default() }],
+        is_applied: true,
+        verified: vec!["verified".into()],
+        restored: vec!["restored".into()],
+        has_recovered: true,
+        ..ReloadReport::default()
+    };
+    vec![
+        request_line(&AnyRequest::Reload(request)),
+        reply_line("reload-interim", AnyReply::ReloadProgress, &progress),
+        reply_line("reload", AnyReply::Reload, &report),
+        // The agent sets this variable for the commands of generated files, and the command sends its value back.
+        format!("reload-caller {}", reload::CALLER_VARIABLE),
+    ]
+}
+
+fn sites_line() -> String {
+    use site_health::{HEALTHY, UNHEALTHY, UNKNOWN};
+
+    let host = |node: &str, health: &str| HostHealth { node: node.into(), health: health.into() };
+    let site = SiteStatus {
+        name: "www".into(),
+        health: UNHEALTHY.into(),
+        duties: vec!["vip".into()],
+        hosts: vec![host("a", HEALTHY), host("b", UNKNOWN)],
+        observers: vec![host("c", UNHEALTHY)],
+    };
+    let job =
+        JobStatus { name: "backup".into(), health: "overdue".into(), hosts: vec![host("a", UNHEALTHY)] };
+    let status = Status { sites: vec![site], jobs: vec![job], ..Status::default() };
+    reply_line("status", AnyReply::Status, &status)
 }
