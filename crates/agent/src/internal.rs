@@ -357,7 +357,7 @@ pub mod text {
     }
 
     pub mod encoding {
-        pub use crate::text::encoding::utf8;
+        pub use crate::text::encoding::{HAS_NUL_BYTES, utf8};
     }
 
     pub mod escape {

@@ -7,7 +7,7 @@
 
 use super::Contents;
 use crate::model::host::Host;
-use crate::text::escape;
+use crate::text::{encoding, escape};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::ops::Range;
@@ -16,9 +16,6 @@ use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 /// Lines around the block. A colon and a text for people may follow.
 const BEGIN: &str = "# BEGIN villein";
 const END: &str = "# END villein";
-
-/// Byte-order mark, which some editors put before the first line.
-const BOM: &[u8] = "\u{feff}".as_bytes();
 
 /// Names that no member may have, whether or not they are in the file.
 const RESERVED: [&str; 5] = ["localhost", "localdomain", "ip6-localhost", "ip6-loopback", "broadcasthost"];
@@ -56,7 +53,8 @@ pub(super) fn render(members: &[Host], domain: Option<&str>, file: &[u8]) -> Res
     written.stable_sort();
     lines.extend(written.into_iter().map(|(_, line)| line));
     writeln!(lines, "{END}").expect("a String takes everything");
-    let gap: &[u8] = if before.is_empty() || before == BOM || before.ends_with(b"\n") { b"" } else { b"\n" };
+    let is_first = before.len() == encoding::mark_length(before);
+    let gap: &[u8] = if is_first || before.ends_with(b"\n") { b"" } else { b"\n" };
     contents.bytes = [before, gap, lines.as_bytes(), after].concat();
     Ok(contents)
 }
@@ -147,7 +145,7 @@ fn block(file: &[u8]) -> Result<Range<usize>, String> {
 }
 
 fn between(file: &[u8], is_mark: fn(&[u8], &str) -> bool) -> Result<Range<usize>, String> {
-    let (mut begin, mut found, mut at) = (None, None, if file.starts_with(BOM) { BOM.len() } else { 0 });
+    let (mut begin, mut found, mut at) = (None, None, encoding::mark_length(file));
     for line in file[at..].split_inclusive(|&byte| byte == b'\n') {
         let text = line.trim_ascii();
         let end = at + line.len();

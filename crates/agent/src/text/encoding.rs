@@ -1,32 +1,26 @@
-//! Detects the encoding of a file that a person wrote, and converts it to UTF-8. No other file does this.
+//! Converts a file that a person wrote to UTF-8, as its byte-order mark says. No other file does this.
 //!
-//! Editors and shells of Windows put a byte-order mark before UTF-8, or write UTF-16; both can be recognized. A file in
-//! another encoding cannot, so its bytes stay as they are, and the code that reads a text from it reports the invalid
-//! bytes.
+//! Editors and shells of Windows put a mark before UTF-8, or write UTF-16 with a mark. A file without one is UTF-8:
+//! nothing is guessed from its contents.
 
+use encoding_rs::{Encoding, UTF_8};
 use std::borrow::Cow;
 
+/// Why a text with NUL bytes is refused, with the remedy. It follows the name of the file.
+pub const HAS_NUL_BYTES: &str = "contains NUL bytes, so it is damaged or is UTF-16 without a byte-order mark: \
+    restore it, or convert it with 'iconv -f UTF-16LE -t UTF-8' (or -f UTF-16BE)";
+
 /// Converts a text to UTF-8 without a byte-order mark.
+///
+/// Invalid UTF-8 stays as it is, so that the caller can say where it is, and replace it byte by byte as Serf does.
 pub fn utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
-    match bytes {
-        [0xef, 0xbb, 0xbf, rest @ ..] => rest.into(),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes).into(),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes).into(),
-        // Text contains no zero bytes, but in UTF-16 each ASCII character has one.
-        [1..=0x7f, 0, 1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes).into(),
-        [0, 1..=0x7f, 0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes).into(),
-        _ => bytes.into(),
-    }
+    let (text, encoding, _) = UTF_8.decode(bytes);
+    if encoding == UTF_8 { bytes[mark_length(bytes)..].into() } else { text.into_owned().into_bytes().into() }
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Vec<u8> {
-    let (units, rest) = bytes.as_chunks();
-    let characters = char::decode_utf16(units.iter().map(|&pair| unit(pair)));
-    let mut text: String =
-        characters.map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER)).collect();
-    // An incomplete character at the end.
-    text.extend(rest.iter().map(|_| char::REPLACEMENT_CHARACTER));
-    text.into_bytes()
+/// Length of the byte-order mark with which a file begins; 0 without one.
+pub(crate) fn mark_length(bytes: &[u8]) -> usize {
+    Encoding::for_bom(bytes).map_or(0, |(_, length)| length)
 }
 
 #[cfg(test)]
@@ -34,31 +28,29 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn encoded(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
-        text.encode_utf16().flat_map(unit).collect()
+    #[test]
+    fn text_without_a_byte_order_mark_is_unchanged() {
+        let unmarked_utf16 = [&b"{\0}\0"[..], b"\0{\0}"];
+        let others = [&b""[..], b"{}", b"\xef\xbb", b"{\"a\":\"\x93\x8c\"}", "東京".as_bytes()];
+        for bytes in others.into_iter().chain(unmarked_utf16) {
+            assert_eq!(utf8(bytes), bytes);
+        }
     }
 
     #[test]
-    fn text_without_a_byte_order_mark_is_unchanged() {
-        for bytes in [&b""[..], b"{}", b"\xef\xbb", b"{\"a\":\"\x93\x8c\"}", "東京".as_bytes(), b"\0", b"{\0"]
-        {
-            assert_eq!(utf8(bytes), bytes);
-        }
+    fn invalid_utf8_stays_and_invalid_utf16_is_replaced() {
+        assert_eq!(&*utf8(b"\xef\xbb\xbfK\xf6ln"), b"K\xf6ln");
         assert_eq!(&*utf8(b"\xff\xfe{\0}"), "{\u{fffd}".as_bytes());
         assert_eq!(&*utf8(b"\xff\xfe\x00\xd8"), "\u{fffd}".as_bytes());
     }
 
     proptest! {
         #[test]
-        fn a_text_is_the_same_in_each_encoding(text in any::<String>()) {
+        fn marked_text_is_the_same_in_each_encoding(text in any::<String>()) {
             let marked = format!("\u{feff}{text}");
-            // This one is recognized without a byte-order mark.
-            let json = format!("{{\"{text}");
-            for (written, expected) in [(&marked, &text), (&json, &json)] {
-                let (little, big) = (encoded(written, u16::to_le_bytes), encoded(written, u16::to_be_bytes));
-                for bytes in [written.as_bytes(), &little, &big] {
-                    prop_assert_eq!(&*utf8(bytes), expected.as_bytes());
-                }
+            let wide = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+            for bytes in [marked.as_bytes(), &wide(u16::to_le_bytes), &wide(u16::to_be_bytes)] {
+                prop_assert_eq!(&*utf8(bytes), text.as_bytes());
             }
         }
     }

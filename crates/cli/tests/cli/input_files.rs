@@ -13,7 +13,7 @@ const CHARACTER: &str = "invalid character";
 /// A file about which `validate` ends with this status, and says these words.
 struct Expected(&'static str, i32, &'static [&'static str]);
 
-const VALIDATED: [Expected; 29] = [
+const VALIDATED: [Expected; 30] = [
     Expected("agent.hcl", 1, &["agent.hcl:1: ", "this looks like HCL", "write JSON"]),
     Expected("agent.yaml", 1, &["agent.yaml:1: ", "this looks like YAML", "write JSON"]),
     Expected("bind-full-width.json", 1, &["json:1: 'bind': ", "U+FF11"]),
@@ -46,6 +46,7 @@ const VALIDATED: [Expected; 29] = [
     Expected("shift-jis-tokyo.json", 1, &["json:1: 'node_name': ", UNREADABLE]),
     Expected("tag-spaces.json", 0, &["json:1: 'tags[role ]': its name ends ", UNSEEN, "ok"]),
     Expected("trailing-comma.json", 0, &["ok"]),
+    Expected("utf16-without-mark.json", 1, &["mark.json:1: ", "contains NUL bytes", "iconv"]),
     Expected("utf16.json", 0, &["ok"]),
     // Named by a configuration file.
     Expected("bom-keyring.json", 0, &["ok"]),
@@ -55,7 +56,7 @@ const VALIDATED: [Expected; 29] = [
 ];
 
 /// Files with which no agent starts, and the words that say why.
-const REFUSED: [(&str, &str, &[&str]); 16] = [
+const REFUSED: [(&str, &str, &[&str]); 18] = [
     (CONFIG, "agent.hcl", &["agent.hcl:1: ", "this looks like HCL"]),
     (CONFIG, "agent.yaml", &["agent.yaml:1: ", "this looks like YAML"]),
     (CONFIG, "bind-full-width.json", &["Invalid bind address", "U+FF11"]),
@@ -79,6 +80,12 @@ const REFUSED: [(&str, &str, &[&str]); 16] = [
     ),
     (CONFIG, "no-break-space.json", &["json:1: write a plain space instead of the no-break space (U+00A0)"]),
     (CONFIG, "one-line-keyring.json", &["expected a map, got 'slice'", "write { and } around the settings"]),
+    (
+        CONFIG,
+        "utf16-without-mark.json",
+        &["invalid character '\\x00' looking for", "mark.json:1: the file contains NUL bytes", "iconv"],
+    ),
+    (TAGS, "utf16-without-mark.json", &["Failed to decode tags file: ", "contains NUL bytes", "iconv"]),
     (
         TAGS,
         "trailing-comma.json",

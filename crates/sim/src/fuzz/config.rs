@@ -98,8 +98,7 @@ fn check_value(text: &str) {
 /// Checks that a text means the same in every encoding that begins with a byte order mark.
 fn check_encodings(bytes: &[u8]) {
     let Ok(text) = str::from_utf8(bytes) else { return };
-    // Such a text counts as UTF-16, or already has a byte order mark.
-    if text.contains('\0') || text.starts_with('\u{feff}') {
+    if text.starts_with('\u{feff}') {
         return;
     }
     let marked = format!("\u{feff}{text}");
@@ -112,7 +111,7 @@ fn check_encodings(bytes: &[u8]) {
 
 /// Checks that any text can be a comment, and that comments and a trailing comma change no setting and no line number.
 fn check_comments(bytes: &[u8]) {
-    // A zero byte could turn the file into UTF-16.
+    // A NUL byte is an error even in a comment.
     let text = String::from_utf8_lossy(bytes).replace('\0', "");
     let (line, block) = (text.replace(['\r', '\n'], " "), text.replace("*/", "* /"));
     let breaks = block.replace(|character| !matches!(character, '\r' | '\n'), " ");

@@ -82,6 +82,10 @@ pub fn translate(files: &[ConfigFile], own: &Aliases) -> Translation {
 /// Reads JSON or HCL. The content decides too, because a pipe has no extension, and Consul accepts JSON in an HCL file.
 fn parse(file: &ConfigFile) -> Result<Keys, String> {
     let text = encoding::utf8(&file.bytes);
+    if text.contains(&0) {
+        return Err(format!("the file {}", encoding::HAS_NUL_BYTES));
+    }
+
     let extension = file.path.rsplit('.').next();
     let is_json = match text.trim_ascii_start().first() {
         Some(b'{') => true,

@@ -56,9 +56,13 @@ pub struct Template {
 }
 
 impl Template {
-    /// Reads the contents of the file at `path`: UTF-8 or UTF-16, with or without a byte-order mark.
+    /// Reads the contents of the file at `path`: UTF-8, or UTF-16 with a byte-order mark.
     pub fn read(path: &Path, bytes: &[u8]) -> Result<Template, String> {
         let (name, bytes) = (path.display().to_string(), encoding::utf8(bytes));
+        if bytes.contains(&0) {
+            return Err(format!("{name}: {}", encoding::HAS_NUL_BYTES));
+        }
+
         match str::from_utf8(&bytes) {
             Ok(text) => Ok(Template { name, text: text.to_owned() }),
             Err(error) => {
@@ -92,9 +96,9 @@ impl Template {
         keys.map(|(name, _)| name.to_ascii_lowercase()).collect()
     }
 
-    /// Whether nothing is left of the text. After a crash a file may hold only zeros.
+    /// Whether it has nothing but white space.
     fn is_empty(&self) -> bool {
-        self.text.chars().all(|character| character.is_whitespace() || character == '\0')
+        self.text.trim().is_empty()
     }
 
     pub(super) fn compile(&self) -> Result<villein_template::Template, String> {
@@ -598,7 +602,6 @@ mod tests {
             b"\xff\xfe",
             b"\xff\xfe\r\0\n\0",
             b"\xfe\xff",
-            &[0; 4096],
         ] {
             let template = Template::read(Path::new("t"), bytes).expect("it is text");
             let why = render(&template, &[], &Host::default()).expect_err("it is empty");
@@ -607,6 +610,16 @@ mod tests {
         }
         assert_eq!(filled("{# empty #}\n", &[]).as_deref(), Ok(""));
         assert!(Template::read(Path::new("t"), b"a\nK\xf6ln").is_err_and(|why| why.contains("line 2")));
+    }
+
+    #[test]
+    fn template_with_nul_bytes_is_refused() {
+        // After a crash a file may hold only zeros. The last one is UTF-32.
+        for bytes in [&[0; 4096][..], b"a\n\0\0", b"a\0b\0", b"\0a\0b", b"\xf6\0a\0", b"\xff\xfe\0\0a\0\0\0"]
+        {
+            let why = Template::read(Path::new("t"), bytes).expect_err("it is no text");
+            assert!(why.starts_with("t: contains NUL bytes") && why.contains("iconv"), "{why}");
+        }
     }
 
     #[test]
@@ -628,7 +641,8 @@ mod tests {
         #[test]
         fn encoding_and_line_endings_are_ignored(line in "[a-zé東😀 ]{0,9}", bom in "\u{feff}?", end in "\n|\r\n|\r") {
             let text = format!("{bom}#!{line}\n{{% if true %}}\n{{{{ '{line}' }}}}\n{{% endif %}}\n").replace('\n', &end);
-            let wide = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+            let marked = format!("\u{feff}{}", text.trim_start_matches('\u{feff}'));
+            let wide = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
             for bytes in [text.as_bytes(), &wide(u16::to_le_bytes), &wide(u16::to_be_bytes)] {
                 let template = Template::read(Path::new("t"), bytes).expect("it is text");
                 prop_assert_eq!(filled(&template.text, &[]), Ok(format!("#!{line}\n{line}\n")));

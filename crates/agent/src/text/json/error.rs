@@ -4,6 +4,7 @@
 //! takes the text around the error into account. Invariant: no remedy quotes the file, which may hold secrets.
 
 use super::Syntax;
+use crate::text::encoding::HAS_NUL_BYTES;
 use std::fmt;
 use villein_core::character;
 use villein_core::gotext::quote;
@@ -95,6 +96,7 @@ impl Fault {
             Why::Depth => "exceeded max depth".to_owned(),
         };
         let remedy = match why {
+            _ if place.bytes.contains(&0) => format!("the file {HAS_NUL_BYTES}"),
             Why::Empty => "the file is empty".to_owned(),
             Why::Cut(expected) => place.what_is_missing(*expected),
             Why::Unexpected(expected) => place.remedy(*expected),

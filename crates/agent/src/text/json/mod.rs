@@ -158,7 +158,7 @@ impl Reader<'_> {
     fn skip_space(&mut self) {
         loop {
             let rest = &self.bytes[self.at..];
-            self.at += match rest {
+            let length = match rest {
                 [b' ' | b'\t' | b'\r' | b'\n', ..] => 1,
                 _ if self.syntax == Syntax::Strict => return,
                 [b'#', ..] | [b'/', b'/', ..] => {
@@ -173,6 +173,9 @@ impl Reader<'_> {
                 }
                 _ => return,
             };
+
+            // A NUL byte ends a comment, so that UTF-16 without a byte-order mark never passes for one.
+            self.at += rest[..length].iter().take_while(|byte| **byte != 0).count();
         }
     }
 
@@ -590,6 +593,22 @@ mod tests {
                     .prop_map(|map| serde_json::Value::Object(map.into_iter().collect())),
             ]
         })
+    }
+
+    #[test]
+    fn nul_bytes_are_refused_unless_serf_ignores_them() {
+        let mut refused = vec![vec![0; 64], b"{/* \0 */}".to_vec(), b"{\"a\": \"\0\"}".to_vec()];
+        for text in ["{}", "\n{}", "// a\n{}", "# a", "# 東京\r\n{}"] {
+            refused.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
+            refused.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
+        }
+        for bytes in refused {
+            for fault in [first(&bytes).err(), only(&bytes).err()] {
+                assert!(fault.is_some_and(|fault| fault.remedy.contains("iconv")), "{bytes:?}");
+            }
+        }
+
+        assert_eq!(first(b"{}\n\0\0"), Ok((Json::Map(Vec::new()), Some(2))));
     }
 
     proptest! {

@@ -10,8 +10,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::SigningKey;
 use villein_agent::internal::model::ssh::{KEY_TYPE, PublicKey, Reader};
-use villein_agent::internal::text::escape;
 use villein_agent::internal::text::secrets::hide_key_as_path;
+use villein_agent::internal::text::{encoding, escape};
 use villein_host::internal::fs::path::open_input;
 use villein_host::internal::os_words;
 
@@ -54,6 +54,7 @@ pub(super) fn load(flag: Option<&Path>) -> Result<Option<Key>, String> {
         .and_then(|file| (&file).take(FILE_BYTES).read_to_end(&mut bytes).and_then(|_| file.metadata()))
         .map_err(|error| format!("Cannot read the signing key {name}: {}.", os_words(&error)))?;
 
+    let bytes = encoding::utf8(&bytes);
     let text = String::from_utf8_lossy(&bytes);
     if ["ssh-", "ecdsa-", "sk-"].iter().any(|kind| text.trim_start().starts_with(kind)) {
         return find_in_agent(text.trim(), &name).map(Some);

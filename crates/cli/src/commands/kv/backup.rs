@@ -140,8 +140,13 @@ fn parse(file: &[u8]) -> Result<Vec<KvOp>, String> {
     if file.len() > FILE {
         return Err(too_much());
     }
+    let text = encoding::utf8(file);
+    if text.contains(&0) {
+        return Err(format!("the file {}", encoding::HAS_NUL_BYTES));
+    }
+
     // The parser's own message may quote a value.
-    let records: Vec<Record> = serde_json::from_slice(&encoding::utf8(file)).map_err(|error| {
+    let records: Vec<Record> = serde_json::from_slice(&text).map_err(|error| {
         let what = if error.is_eof() {
             "ends early"
         } else {

@@ -1,6 +1,7 @@
 //! `villein reload` with real agents.
 
 mod confirmations;
+mod encodings;
 mod harm;
 mod other_commands;
 mod pending;
