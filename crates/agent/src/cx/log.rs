@@ -12,7 +12,7 @@ use crate::cx::throttle::{Bursts, Hidden, Repeats, Speaker};
 use crate::io::{Clock, Outbox, Sink};
 use crate::limits::{LOG_BACKLOG, LOG_LINE_BYTES, LOG_LINES};
 use crate::model::join_token::JoinToken;
-use crate::text::time::{LocalTime, MONTHS, TIME, time_text, with_offset};
+use crate::text::time::{TIME, local, time_text, with_offset};
 use std::collections::VecDeque;
 use villein_core::internal::earliest;
 use villein_core::note::Level;
@@ -266,15 +266,8 @@ impl Syslog {
             Level::Warn => 4,
             Level::Err => 3,
         };
-        let time = LocalTime::of(clock);
-        let month = MONTHS[usize::try_from(time.month - 1).expect("months begin with 1")];
-        format!(
-            "<{}>{month} {:2} {} serf[{}]: {said}",
-            u32::from(self.facility.0) * 8 + severity,
-            time.day,
-            time.of_day(),
-            self.pid
-        )
+        let priority = u32::from(self.facility.0) * 8 + severity;
+        format!("<{priority}>{} serf[{}]: {said}", local(clock).strftime("%b %e %T"), self.pid)
     }
 }
 

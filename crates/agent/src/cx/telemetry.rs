@@ -10,7 +10,7 @@ use crate::config::Settings;
 use crate::io::{Clock, Outbox, Sink, StoreOp};
 use crate::limits::{METRIC_INTERVALS, METRIC_NAMES, METRIC_PACKET_BYTES};
 use crate::text::escape;
-use crate::text::time::LocalTime;
+use crate::text::time::local;
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 use villein_core::metric::{Kind, Metric, Tally};
@@ -322,7 +322,7 @@ fn zoned(clock: Clock) -> String {
     let sign = if minutes < 0 { '-' } else { '+' };
     let offset = format!("{sign}{:02}{:02}", minutes.abs() / 60, minutes.abs() % 60);
     let name = if clock.offset_seconds == 0 { "UTC" } else { &offset };
-    format!("{} {offset} {name}", LocalTime::of(clock).dashed())
+    format!("{} {offset} {name}", local(clock).strftime("%F %T"))
 }
 
 #[cfg(test)]

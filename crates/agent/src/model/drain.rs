@@ -1,10 +1,12 @@
 //! How a drain is written into the tag and the snapshot: `drained`, or `drained until 2026-12-31 23:59:59 UTC`.
 
 use crate::limits::DRAIN_REASON;
-use crate::text::time::{civil_date, days_to};
+use crate::text::time::{EPOCH, utc};
+use jiff::civil::DateTime;
 use std::fmt;
 
-const DAY: i64 = 24 * 3600;
+/// Format of the end of a drain.
+const UNTIL: &str = "%F %T UTC";
 
 /// The word with which the text of a drain begins.
 pub(crate) const DRAINED: &str = "drained";
@@ -90,9 +92,7 @@ pub(crate) enum Removal {
 impl fmt::Display for Drain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(until) = self.until else { return f.write_str(DRAINED) };
-        let ((year, month, day), second) = (civil_date(until.div_euclid(DAY)), until.rem_euclid(DAY));
-        let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-        write!(f, "drained until {year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
+        write!(f, "drained until {}", utc(until).strftime(UNTIL))
     }
 }
 
@@ -103,13 +103,8 @@ impl Drain {
         if first == DRAINED {
             return Some(Drain { until: None });
         }
-        let (date, time) = first.strip_prefix("drained until ")?.strip_suffix(" UTC")?.split_once(' ')?;
-        let [year, month, day] = numbers(date, '-')?;
-        let [hour, minute, second] = numbers(time, ':')?;
-        let is_date = (1..=12).contains(&month) && (1..=31).contains(&day) && (1970..=9999).contains(&year);
-        let is_time = (0..24).contains(&hour) && (0..60).contains(&minute) && (0..60).contains(&second);
-        let until = days_to(year, month, day) * DAY + hour * 3600 + minute * 60 + second;
-        (is_date && is_time).then_some(Drain { until: Some(until) })
+        let until = DateTime::strptime(UNTIL, first.strip_prefix("drained until ")?).ok()?;
+        (until >= EPOCH).then(|| Drain { until: Some(until.duration_since(EPOCH).as_secs()) })
     }
 }
 
@@ -117,11 +112,6 @@ impl Drain {
 pub(crate) fn fingerprint(id: &str) -> u64 {
     id.bytes()
         .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
-}
-
-fn numbers(text: &str, separator: char) -> Option<[i64; 3]> {
-    let numbers: Option<Vec<i64>> = text.split(separator).map(|part| part.parse().ok()).collect();
-    numbers?.try_into().ok()
 }
 
 #[cfg(test)]
@@ -139,6 +129,8 @@ mod tests {
             "check web fails",
             "drained until",
             "drained until 2026-13-01 00:00:00 UTC",
+            "drained until 1969-12-31 23:59:59 UTC",
+            "drained until 2026-12-31 23:59:59",
             "drained until x",
         ] {
             assert_eq!(Drain::read(other), None, "{other}");

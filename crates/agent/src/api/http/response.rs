@@ -1,7 +1,7 @@
 //! Encodes HTTP/1.1 responses: complete ones with a `Content-Length`, and streams in chunks.
 
 use crate::io::Clock;
-use crate::text::time::civil_date;
+use crate::text::time::utc;
 use serde_json::json;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -75,14 +75,7 @@ pub(crate) const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
 
 /// The header `Date` (RFC 9110 5.6.7).
 fn date(unix_seconds: i64) -> String {
-    const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-    const MONTHS: [&str; 12] =
-        ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let (days, second) = (unix_seconds.div_euclid(86_400), unix_seconds.rem_euclid(86_400));
-    let (year, month, day) = civil_date(days);
-    let (weekday, month) = (DAYS[days.rem_euclid(7) as usize], MONTHS[month as usize - 1]);
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-    format!("Date: {weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT\r\n")
+    format!("Date: {} GMT\r\n", utc(unix_seconds).strftime("%a, %d %b %Y %T"))
 }
 
 fn head(status: u16, kind: &str, headers: &[&str], is_last: bool, out: &mut Vec<u8>) {

@@ -10,11 +10,9 @@ use crate::model::problem::{Age, Code, Problem, Severity};
 use crate::model::remedy;
 use crate::records::View;
 use crate::text::escape;
-use crate::text::time::{civil_date, span};
+use crate::text::time::{span, utc};
 use villein_core::time::Duration;
 use villein_sorted::internal::SortedMap;
-
-const DAY: i64 = 24 * 3600;
 
 /// What has seen a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,9 +99,9 @@ fn problem(source: Source, name: String, validity: Validity, now: i64) -> Option
             .with_severity(Severity::Critical)
             .aged(Age::Ago(left.unsigned_abs()))
     } else {
-        let (year, month, day) = civil_date(validity.not_after.div_euclid(DAY));
+        let date = utc(validity.not_after).date();
         let time = span(Duration::from_secs(left.unsigned_abs()));
-        let what = format!("{subject} expires in {time}, on {year:04}-{month:02}-{day:02} (UTC)");
+        let what = format!("{subject} expires in {time}, on {date} (UTC)");
         Problem::new(Code::CertificateExpiry, &what, remedy)
     };
     Some(problem.of(name))
@@ -112,6 +110,8 @@ fn problem(source: Source, name: String, validity: Validity, now: i64) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const DAY: i64 = 24 * 3600;
 
     #[test]
     fn warning_begins_two_weeks_or_a_tenth_of_the_validity_before_the_expiry() {
