@@ -1,5 +1,7 @@
 //! Finds the known word that is closest to a mistyped one.
 
+use strsim::{levenshtein, osa_distance};
+
 /// Most typing errors between a key and the known key that a message suggests.
 const TYPING_ERRORS: usize = 2;
 
@@ -10,11 +12,13 @@ pub(crate) fn fold(key: &str) -> String {
 
 /// The known key that is most similar to a misspelled one, if any is similar enough.
 pub fn nearest<'a>(key: &str, names: &[&'a str]) -> Option<&'a str> {
-    let typed: Vec<char> = fold(key).chars().collect();
-    let near = names.iter().map(|name| (distance(&typed, name), *name));
-    near.filter(|&(distance, _)| distance <= TYPING_ERRORS && distance < typed.len())
-        .min()
-        .map(|(_, name)| name)
+    let typed = fold(key);
+    let length = typed.chars().count();
+
+    // A much longer text is never similar, and comparing it would only take time.
+    let comparable = names.iter().filter(|name| length <= name.len() + TYPING_ERRORS);
+    let near = comparable.map(|name| (levenshtein(&typed, name), *name));
+    near.filter(|&(edits, _)| edits <= TYPING_ERRORS && edits < length).min().map(|(_, name)| name)
 }
 
 /// Whether two different names are so similar that one is probably a typing error. This is stricter than [`nearest`], because
@@ -29,36 +33,13 @@ pub(crate) fn is_typing_error(name: &str, other: &str) -> bool {
         return false;
     }
 
-    let (typed, other): (Vec<char>, String) = (fold(name).chars().collect(), fold(other));
-    let is_swapped_at = |at: usize| {
-        let mut swapped = typed.clone();
-        swapped.swap(at - 1, at);
-        swapped.into_iter().eq(other.chars())
-    };
-    match distance(&typed, &other) {
+    let (name, other) = (fold(name), fold(other));
+    match levenshtein(&name, &other) {
         0 => false,
-        2 if allowed < 2 => (1..typed.len()).any(is_swapped_at),
+        // Two swapped neighbours are a typing error even in the shortest name.
+        2 if allowed < 2 => osa_distance(&name, &other) == 1,
         edits => edits <= allowed,
     }
-}
-
-/// Edit distance: the number of characters to insert, delete or change.
-fn distance(from: &[char], to: &str) -> usize {
-    // A much longer text is never similar, and comparing it would only take time.
-    if from.len() > to.len() + TYPING_ERRORS {
-        return usize::MAX;
-    }
-    let mut row: Vec<usize> = (0..=from.len()).collect();
-    for (index, character) in to.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = index + 1;
-        for at in 1..row.len() {
-            let changed = diagonal + usize::from(from[at - 1] != character);
-            diagonal = row[at];
-            row[at] = changed.min(row[at] + 1).min(row[at - 1] + 1);
-        }
-    }
-    row[from.len()]
 }
 
 #[cfg(test)]
