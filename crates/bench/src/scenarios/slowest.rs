@@ -7,6 +7,7 @@ use crate::cluster::host;
 use crate::figures::{Figures, Target, Unit};
 use crate::http::Client;
 use crate::site::{CONSUL_PORT, Directories, HTTP_PORT, Outcome, PATIENCE, Site, wait_until};
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use serde_json::json;
 use std::convert::identity;
 use std::io::{self, Write};
@@ -210,8 +211,5 @@ fn connect(port: u16) -> io::Result<Client> {
 }
 
 fn escaped(text: &[u8]) -> String {
-    let escape = |byte: &u8| {
-        if byte.is_ascii_alphanumeric() { char::from(*byte).to_string() } else { format!("%{byte:02x}") }
-    };
-    text.iter().map(escape).collect()
+    percent_encode(text, NON_ALPHANUMERIC).to_string()
 }

@@ -7,8 +7,8 @@
 use crate::fs::files::path_error;
 use crate::fs::path::{Dir, Entry};
 use crate::os::process;
+use percent_encoding::percent_encode_byte;
 use std::ffi::{OsStr, OsString};
-use std::fmt::Write as _;
 use std::fs;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -122,7 +122,7 @@ fn own_name(file: &RawConfig, name: &Text) -> OsString {
         } else if is_plain {
             own.push(char::from(byte));
         } else {
-            write!(own, "%{byte:02X}").expect("a String takes any text");
+            own.push_str(percent_encode_byte(byte));
         }
     }
     OsStr::from_bytes(format!("{own}-{hash:016x}").as_bytes()).to_owned()

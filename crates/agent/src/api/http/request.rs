@@ -5,6 +5,8 @@
 
 use super::response::{Refusal, refuse};
 use crate::limits::{HTTP_BODY, HTTP_HEAD, HTTP_HEADERS, HTTP_USER_AGENT};
+use percent_encoding::percent_decode_str;
+use std::borrow::Cow;
 use villein_core::text::Text;
 
 /// Methods of requests.
@@ -211,22 +213,8 @@ fn target(target: &str) -> (Vec<Text>, Vec<(Text, Text)>) {
 
 /// Decodes `%XX`, and `+` in a query. Anything else stays as it is.
 pub(crate) fn decoded(text: &str, is_query: bool) -> Text {
-    let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&byte, after)) = rest.split_first() {
-        rest = after;
-        let pair = if let [high, low, ..] = after { digit(*high).zip(digit(*low)) } else { None };
-        match (byte, pair) {
-            (b'%', Some((high, low))) => {
-                bytes.push(high << 4 | low);
-                rest = &after[2..];
-            }
-            (b'+', _) if is_query => bytes.push(b' '),
-            _ => bytes.push(byte),
-        }
-    }
-    bytes.into()
+    let text = if is_query { Cow::Owned(text.replace('+', " ")) } else { Cow::Borrowed(text) };
+    percent_decode_str(&text).collect::<Vec<u8>>().into()
 }
 
 #[cfg(test)]

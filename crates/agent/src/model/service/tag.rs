@@ -6,14 +6,18 @@
 use super::ServiceName;
 use crate::limits::INSTANCE_ID;
 use crate::model::domain::is_label;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
 use serde::{Deserialize, Serialize};
-use std::fmt::Write as _;
 use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_sorted::internal::SortedSet;
 
 /// Name of the tag.
 pub const SERVICES: &str = "villein_services";
+
+/// The bytes that are percent-encoded in the tags of a service.
+const ESCAPED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-').remove(b'/').remove(b'@').remove(b'+');
 
 /// A service, as its host tells it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,13 +85,7 @@ pub fn write(services: &[Service]) -> String {
         let mut entry = format!("{}{}:{}", char::from(service.state.sign()), service.name, service.port);
         for text in service.tags.iter().flat_map(<[&Text; 2]>::from) {
             entry.push(':');
-            for &byte in text.iter() {
-                if byte.is_ascii_alphanumeric() || b"._-/@+".contains(&byte) {
-                    entry.push(byte.into());
-                } else {
-                    let _ = write!(entry, "%{byte:02X}");
-                }
-            }
+            entry.extend(percent_encode(text, ESCAPED));
         }
         entry
     };
@@ -115,15 +113,12 @@ fn entry(entry: &[u8]) -> Option<Service> {
     Some(Service { name, port, tags, state })
 }
 
+/// `None` if a `%` lacks its two digits. The decoder alone would keep it as text.
 fn unescaped(text: &[u8]) -> Option<Text> {
-    let mut pieces = text.split(|byte| *byte == b'%');
-    let mut bytes = pieces.next()?.to_vec();
-    for piece in pieces {
-        let (digits, rest) = piece.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?);
-        bytes.extend(rest);
-    }
-    Some(bytes.into())
+    let has_digits =
+        |escape: &[u8]| escape.get(..2).is_some_and(|pair| pair.iter().all(u8::is_ascii_hexdigit));
+    let is_valid = text.split(|byte| *byte == b'%').skip(1).all(has_digits);
+    is_valid.then(|| percent_decode(text).collect::<Vec<u8>>().into())
 }
 
 #[cfg(test)]
@@ -135,6 +130,15 @@ mod tests {
     fn corrupt_entry_loses_one_service() {
         let tag = b"+web:8080:version:1.4%20b;+a b:1;+x:0;+y:1:k;+z:1:k:%4;web2:1;!WEB:1;*new:2;-db:5432:villein_out:x";
         assert_eq!(write(&read(tag)), "+web:8080:version:1.4%20b;?new:2;-db:5432");
+    }
+
+    #[test]
+    fn escaped_bytes_are_pinned() {
+        let tag = "+web:1:k:aZ9._-/@+%00%20%25%2A%2C%3A%3B%3D%7E%7F%C3%FF";
+        let services = read(tag.as_bytes());
+        let values: Vec<&[u8]> = services[0].tags.iter().map(|(_, value)| value.as_bytes()).collect();
+        assert_eq!(values, [b"aZ9._-/@+\0 %*,:;=~\x7f\xc3\xff"]);
+        assert_eq!(write(&services), tag);
     }
 
     proptest! {

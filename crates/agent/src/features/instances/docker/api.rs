@@ -5,6 +5,7 @@
 
 use crate::io::http_response::status;
 use crate::text::escape;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use villein_sorted::internal::SortedMap;
@@ -72,15 +73,9 @@ impl Query {
     }
 }
 
-fn encoded(text: &str) -> String {
-    let byte = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || b"_:".contains(&byte) {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    };
-    text.bytes().map(byte).collect()
+fn encoded(text: &str) -> PercentEncode<'_> {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b':');
+    utf8_percent_encode(text, ESCAPED)
 }
 
 /// Splits a response into its status and its body; `None` until the head is complete.
