@@ -2,6 +2,9 @@
 //!
 //! A driver feeds it what it reads from the connection. The agent judges the status line. Invariant: the reader finishes
 //! after [`CHECK_RESPONSE`] bytes at the latest. It keeps the body only if it must search or report it.
+//!
+//! `httparse` does not read the head, because a check accepts any HTTP version and malformed headers, and must report the
+//! first line of a server that speaks another protocol.
 
 use super::PROBE_ANSWER;
 use super::probe::PROBE_BODY;
@@ -174,14 +177,11 @@ impl ResponseReader {
                 Part::Headers
             }
             Part::Headers => self.header(&String::from_utf8_lossy(line).to_ascii_lowercase()),
-            Part::ChunkSize => {
-                let size = String::from_utf8_lossy(line);
-                match u64::from_str_radix(size.split(';').next().unwrap_or_default().trim(), 16) {
-                    Ok(0) => Part::Trailers,
-                    Ok(size) => Part::Data(size),
-                    Err(_) => Part::Failed("the response has an invalid chunk"),
-                }
-            }
+            Part::ChunkSize => match chunk_size(line) {
+                Some(0) => Part::Trailers,
+                Some(size) => Part::Data(size),
+                None => Part::Failed("the response has an invalid chunk"),
+            },
             Part::ChunkEnd if line.is_empty() => Part::ChunkSize,
             Part::ChunkEnd => Part::Failed("the response has an invalid chunk"),
             Part::Trailers if line.is_empty() => Part::Done,
@@ -218,6 +218,19 @@ impl ResponseReader {
 pub(crate) fn status(line: &[u8]) -> Option<u16> {
     let code = line.strip_prefix(b"HTTP/")?.split(|byte| *byte == b' ').nth(1)?;
     str::from_utf8(code).ok().filter(|code| code.len() == 3)?.parse().ok().filter(|code| *code >= 100)
+}
+
+/// The size in the line that begins a chunk, given without its line end (RFC 9112 7.1).
+pub(crate) fn chunk_size(line: &[u8]) -> Option<u64> {
+    // The parser takes a line without digits for the last chunk.
+    if !line.first()?.is_ascii_hexdigit() {
+        return None;
+    }
+
+    match httparse::parse_chunk_size(&[line, b"\r\n"].concat()) {
+        Ok(httparse::Status::Complete((_, size))) => Some(size),
+        Ok(httparse::Status::Partial) | Err(_) => None,
+    }
 }
 
 #[cfg(test)]

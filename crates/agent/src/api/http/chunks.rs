@@ -4,6 +4,7 @@
 //! proxy cannot see another end of the request.
 
 use super::response::{Refusal, refuse};
+use crate::io::http_response::chunk_size;
 use crate::limits::{HTTP_CHUNK_LINE, HTTP_HEADERS};
 
 #[derive(Debug, Default)]
@@ -62,10 +63,10 @@ impl Chunks {
         let line = std::mem::take(&mut self.line);
         let line = line.strip_suffix(b"\r").filter(|line| !line.contains(&b'\r')).ok_or_else(malformed)?;
         match (self.part, line) {
-            (Part::Size, _) => match size(line).ok_or_else(malformed)? {
+            (Part::Size, _) => match chunk_size(line).ok_or_else(malformed)? {
                 0 => Ok(Part::Trailers(0)),
-                size if size > limit.saturating_sub(self.body.len()) => Err(too_long(limit)),
-                size => Ok(Part::Data(size)),
+                size if size > limit.saturating_sub(self.body.len()) as u64 => Err(too_long(limit)),
+                size => Ok(Part::Data(size as usize)),
             },
             (Part::DataEnd, []) => Ok(Part::Size),
             (Part::Trailers(_), []) => Ok(Part::Done),
@@ -73,14 +74,6 @@ impl Chunks {
             _ => Err(malformed()),
         }
     }
-}
-
-fn size(line: &[u8]) -> Option<usize> {
-    let digits =
-        Some(line.split(|byte| *byte == b';').next()?.trim_ascii_end()).filter(|all| !all.is_empty())?;
-    digits.iter().try_fold(0_usize, |size, digit| {
-        Some(size.saturating_mul(16).saturating_add(char::from(*digit).to_digit(16)? as usize))
-    })
 }
 
 fn malformed() -> Refusal {
@@ -110,6 +103,8 @@ mod tests {
     fn ambiguous_or_oversized_chunks_are_refused() {
         for text in [
             "\r\n",
+            ";a\r\n",
+            "10000000000000001\r\n",
             "+1\r\n",
             "0x1\r\n",
             " 1\r\n",
@@ -121,7 +116,7 @@ mod tests {
         ] {
             assert_eq!(decode(text.as_bytes(), 1), Err(400), "{text:?}");
         }
-        for text in ["10001\r\n", "1\r\na\r\n10000\r\n", "10000000000000001\r\n"] {
+        for text in ["10001\r\n", "1\r\na\r\n10000\r\n", "ffffffffffffffff\r\n"] {
             assert_eq!(decode(text.as_bytes(), 1), Err(413), "{text:?}");
         }
     }

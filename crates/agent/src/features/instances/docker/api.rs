@@ -3,7 +3,7 @@
 //! Requests are HTTP/1.0, so a body ends with its connection and has no chunks. Paths have the version that the daemon
 //! names, because each refuses those that it finds too old. These fields are the same since API 1.24.
 
-use crate::io::http_response::status;
+use crate::limits::HTTP_HEADERS;
 use crate::text::escape;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::de::DeserializeOwned;
@@ -78,11 +78,14 @@ fn encoded(text: &str) -> PercentEncode<'_> {
     utf8_percent_encode(text, ESCAPED)
 }
 
-/// Splits a response into its status and its body; `None` until the head is complete.
+/// Splits a response into its status and its body; `None` without a complete HTTP head.
 pub(super) fn split(response: &[u8]) -> Option<(u16, &[u8])> {
-    let end = response.windows(4).position(|window| window == b"\r\n\r\n")?;
-    let line = response.split(|byte| *byte == b'\r').next()?;
-    Some((status(line).unwrap_or(0), &response[end + 4..]))
+    let mut headers = [httparse::EMPTY_HEADER; HTTP_HEADERS];
+    let mut head = httparse::Response::new(&mut headers);
+    match head.parse(response).ok()? {
+        httparse::Status::Complete(length) => Some((head.code?, &response[length..])),
+        httparse::Status::Partial => None,
+    }
 }
 
 /// Decodes a whole response. `Ok(None)` means that the object does not exist.
