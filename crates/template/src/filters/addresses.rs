@@ -3,6 +3,7 @@
 use super::{Collection, Outcome};
 use crate::arguments::{invalid, is_list, items, text, unfit};
 use crate::operators::check_defined;
+use ipnet::IpNet;
 use minijinja::{State, Value};
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -43,14 +44,10 @@ fn chosen(value: &Value, query: Option<&str>, has_family: fn(&IpAddr) -> bool) -
     let wanted = wanted.transpose()?;
     let choose = |value: &Value| {
         let text = text(value)?;
-        let fits = |(address, bits): &(IpAddr, u32)| {
-            has_family(address)
-                && wanted
-                    .is_none_or(|(net, least)| *bits >= least && shared_bits(*address, net) >= Some(least))
-        };
+        let fits = |net: &IpNet| has_family(&net.addr()) && wanted.is_none_or(|wanted| wanted.contains(net));
         Ok(network(&text)
             .filter(fits)
-            .map(|(address, _)| if query == Some("address") { address.to_string() } else { text }))
+            .map(|net| if query == Some("address") { net.addr().to_string() } else { text }))
     };
     if is_list(value) {
         return items(value)?.iter().map(choose).filter_map(Outcome::transpose).collect();
@@ -58,18 +55,11 @@ fn chosen(value: &Value, query: Option<&str>, has_family: fn(&IpAddr) -> bool) -
     Ok(choose(value)?.map_or(false.into(), Value::from))
 }
 
-/// An address with the length of its prefix.
-pub(super) fn network(text: &str) -> Option<(IpAddr, u32)> {
-    let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
-    let address = address.parse().ok()?;
-    let all = shared_bits(address, address)?;
-    Some((address, bits.map_or(Ok(all), str::parse).ok().filter(|bits| *bits <= all)?))
-}
-
-fn shared_bits(one: IpAddr, other: IpAddr) -> Option<u32> {
-    match (one, other) {
-        (IpAddr::V4(one), IpAddr::V4(other)) => Some((one.to_bits() ^ other.to_bits()).leading_zeros()),
-        (IpAddr::V6(one), IpAddr::V6(other)) => Some((one.to_bits() ^ other.to_bits()).leading_zeros()),
-        _ => None,
+/// An address with the length of its prefix. The parser of `IpNet` would accept octets with leading zeros, which other
+/// programs read as octal.
+pub(super) fn network(text: &str) -> Option<IpNet> {
+    match text.split_once('/') {
+        Some((address, bits)) => IpNet::new(address.parse().ok()?, bits.parse().ok()?).ok(),
+        None => text.parse::<IpAddr>().ok().map(IpNet::from),
     }
 }

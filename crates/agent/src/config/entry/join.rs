@@ -5,6 +5,7 @@
 
 use crate::config::lint;
 use crate::config::lint::address::Purpose;
+use ipnet::IpNet;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::character;
 use villein_core::gotext::quote;
@@ -12,46 +13,38 @@ use villein_core::gotext::quote;
 /// Prefix for the name of a service whose hosts and ports are in DNS (RFC 2782).
 const SERVICE: &str = "dns+srv://";
 
-/// Networks for special purposes (RFC 6890): address and prefix length.
-const SPECIAL: [(&str, u32); 24] = [
-    ("0.0.0.0", 8),
-    ("10.0.0.0", 8),
-    ("100.64.0.0", 10),
-    ("127.0.0.0", 8),
-    ("169.254.0.0", 16),
-    ("172.16.0.0", 12),
-    ("192.0.0.0", 24),
-    ("192.0.2.0", 24),
-    ("192.88.99.0", 24),
-    ("192.168.0.0", 16),
-    ("198.18.0.0", 15),
-    ("198.51.100.0", 24),
-    ("203.0.113.0", 24),
-    ("240.0.0.0", 4),
-    ("::", 128),
-    ("::1", 128),
-    ("64:ff9b::", 96),
-    ("100::", 64),
-    ("2001::", 23),
-    ("2001:db8::", 32),
-    ("2002::", 16),
-    ("fc00::", 7),
-    ("fe80::", 10),
-    ("ff00::", 8),
+/// Networks for special purposes (RFC 6890).
+const SPECIAL: [&str; 24] = [
+    "0.0.0.0/8",
+    "10.0.0.0/8",
+    "100.64.0.0/10",
+    "127.0.0.0/8",
+    "169.254.0.0/16",
+    "172.16.0.0/12",
+    "192.0.0.0/24",
+    "192.0.2.0/24",
+    "192.88.99.0/24",
+    "192.168.0.0/16",
+    "198.18.0.0/15",
+    "198.51.100.0/24",
+    "203.0.113.0/24",
+    "240.0.0.0/4",
+    "::/128",
+    "::1/128",
+    "64:ff9b::/96",
+    "100::/64",
+    "2001::/23",
+    "2001:db8::/32",
+    "2002::/16",
+    "fc00::/7",
+    "fe80::/10",
+    "ff00::/8",
 ];
 
 /// Whether an address is outside all networks for special purposes.
 pub(crate) fn is_public(ip: IpAddr) -> bool {
-    let is_in = |(network, bits): &(&str, u32)| match (ip, network.parse()) {
-        (IpAddr::V4(ip), Ok(IpAddr::V4(network))) => {
-            (ip.to_bits() ^ network.to_bits()).leading_zeros() >= *bits
-        }
-        (IpAddr::V6(ip), Ok(IpAddr::V6(network))) => {
-            (ip.to_bits() ^ network.to_bits()).leading_zeros() >= *bits
-        }
-        _ => false,
-    };
-    !SPECIAL.iter().any(is_in)
+    let mut networks = SPECIAL.iter().map(|text| text.parse::<IpNet>().expect("the table has only networks"));
+    !networks.any(|network| network.contains(&ip))
 }
 
 /// Checks whether a text can be an address to join, without any lookup.

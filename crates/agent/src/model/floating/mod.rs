@@ -5,6 +5,7 @@ pub mod neighbour;
 mod parse;
 
 pub use self::kernel::{KernelAddress, KernelEvent, KernelRequest, KernelRoute, Link, NetworkState};
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -30,25 +31,17 @@ impl Prefix {
 
     /// Whether `ip` is in this subnet.
     pub fn contains(self, ip: IpAddr) -> bool {
-        self.ip.is_ipv4() == ip.is_ipv4() && (bits(self.ip) ^ bits(ip)).leading_zeros() >= self.length.into()
+        IpNet::new(self.ip, self.length).is_ok_and(|subnet| subnet.contains(&ip))
     }
 
     fn has_host_bits(self) -> bool {
-        bits(self.ip).unbounded_shl(self.length.into()) != 0
+        IpNet::new(self.ip, self.length).is_ok_and(|subnet| subnet.network() != self.ip)
     }
 }
 
 impl fmt::Display for Prefix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.ip, self.length)
-    }
-}
-
-/// The bits of an address, aligned to the left.
-fn bits(ip: IpAddr) -> u128 {
-    match ip {
-        IpAddr::V4(ip) => u128::from(ip.to_bits()) << 96,
-        IpAddr::V6(ip) => ip.to_bits(),
     }
 }
 
