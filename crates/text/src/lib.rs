@@ -4,6 +4,8 @@
 //! [`Display`](fmt::Display) converts them to readable text. This is a separate crate so that clients can share the
 //! type with nodes without depending on the whole node.
 
+pub mod address;
+
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::borrow::Borrow;

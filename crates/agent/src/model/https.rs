@@ -6,18 +6,19 @@ use crate::model::marker::Marker;
 use crate::model::service::{Provider, Services};
 use std::net::{IpAddr, SocketAddr};
 use villein_rpc::internal::HttpsListener;
+use villein_text::address::split_port;
 
 /// The port of a listening address, if clients reach it at the member's `own` IP address.
 ///
 /// A listener on another IP address does not count: at `own`, that port may be plain, or belong to another program.
 pub(crate) fn port_at(address: &str, own: IpAddr) -> Option<u16> {
-    let (host, port) = address.rsplit_once(':')?;
-    let is_reached = match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+    let (host, port) = split_port(address).ok()?;
+    let is_reached = match host.parse::<IpAddr>() {
         Ok(ip) => ip.is_unspecified() || ip.to_canonical() == own.to_canonical(),
         // Names are not resolved here. A wrong `https` fails a scrape, while a missing one would expose its token.
         Err(_) => own.is_loopback() || !host.eq_ignore_ascii_case("localhost"),
     };
-    port.parse().ok().filter(|port| is_reached && *port > 0)
+    port?.parse().ok().filter(|port| is_reached && *port > 0)
 }
 
 /// The ports that a host has announced.

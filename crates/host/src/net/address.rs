@@ -10,6 +10,7 @@ use crate::net::resolve::lookup;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use villein_agent::internal::config::entry::join::check_host;
 use villein_rpc::system::port_number;
+use villein_text::address::split_port;
 
 /// Gossip port when the operator names none.
 pub const GOSSIP_PORT: u16 = 7946;
@@ -27,29 +28,12 @@ impl HostPort {
     /// Parses a text. `Err` is the reason, such as `address 99999: invalid port`.
     pub fn parse(text: &str) -> Result<HostPort, String> {
         let text = text.trim();
-        if text.split('%').next().is_some_and(|address| address.parse::<Ipv6Addr>().is_ok()) {
-            return Ok(HostPort { host: text.to_owned(), port: None });
-        }
-        let refused = |why: &str| Err(format!("address {text}: {why}"));
-        let (host, rest) = if let Some(inside) = text.strip_prefix('[') {
-            match inside.split_once(']') {
-                Some(split) => split,
-                None => return refused("missing ']' in address"),
-            }
-        } else {
-            text.split_at(text.find(':').unwrap_or(text.len()))
-        };
-        if host.contains(['[', ']']) || rest.contains(['[', ']']) {
-            return refused("unexpected bracket in address");
+        let (host, port) = split_port(text)?;
+        if host.contains(['[', ']']) {
+            return Err(format!("address {text}: unexpected bracket in address"));
         }
         check_host(host)?;
-        let port = match rest.strip_prefix(':') {
-            _ if rest.is_empty() => None,
-            Some(port) if port.contains(':') => return refused("too many colons in address"),
-            Some(port) => Some(port_number(port)?),
-            None => return refused("unexpected text after the bracket"),
-        };
-        Ok(HostPort { host: host.to_owned(), port })
+        Ok(HostPort { host: host.to_owned(), port: port.map(port_number).transpose()? })
     }
 
     /// Returns the port, which the text must have. `text` is the text that was parsed.
@@ -155,8 +139,9 @@ mod tests {
             ("256.1.1.1", "lookup 256.1.1.1: no such host"),
             ("127.0.0.1:7946:1", "address 127.0.0.1:7946:1: too many colons in address"),
             ("[::1", "address [::1: missing ']' in address"),
-            ("[::1]x", "address [::1]x: unexpected text after the bracket"),
-            ("::1]", "address ::1]: unexpected bracket in address"),
+            ("[::1]x", "address [::1]x: unexpected text after ']' in address"),
+            ("::1]", "address ::1]: too many colons in address"),
+            ("a]:1", "address a]:1: unexpected bracket in address"),
             ("bogus host", "lookup bogus host: no such host"),
             ("127.0.0.1/24", "address 127.0.0.1/24: '/' is not allowed: remove the netmask"),
             ("127.0.0.1/24:7946", "address 127.0.0.1/24: '/' is not allowed: remove the netmask"),

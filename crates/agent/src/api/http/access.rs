@@ -15,6 +15,7 @@ use crate::io::conn::{CATALOG_PEER, is_on_socket};
 use crate::model::account::Account;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Secret;
+use villein_text::address::split_port;
 
 /// Whether a request has a token that is none of this agent's.
 pub(crate) fn has_wrong_token(request: &Request, peer: SocketAddr, settings: &Settings) -> bool {
@@ -247,10 +248,7 @@ fn authorize(
 
 /// The name in `NAME:PORT`, `[ADDRESS]:PORT` or `NAME`.
 fn name_of(host: &str) -> &str {
-    match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-        Some((address, _)) => address,
-        None => host.rsplit_once(':').map_or(host, |(name, _)| name),
-    }
+    split_port(host).map_or(host, |(name, _)| name)
 }
 
 /// Whether a name means this host. No web site can have an address as its name.

@@ -9,6 +9,7 @@ use ipnet::IpNet;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::character;
 use villein_core::gotext::quote;
+use villein_text::address::split_port;
 
 /// Prefix for the name of a service whose hosts and ports are in DNS (RFC 2782).
 const SERVICE: &str = "dns+srv://";
@@ -132,7 +133,7 @@ impl Target {
         {
             check_host(text)?;
         }
-        let (host, port) = split(place)?;
+        let (host, port) = split_port(place)?;
         check_host(host)?;
         let port = port.map_or(Ok(default_port), parse_port)?;
         if host.is_empty() {
@@ -145,28 +146,6 @@ impl Target {
             Ok(ip) => Target::Address(SocketAddr::new(ip.to_canonical(), port)),
             Err(_) => Target::Host(host.to_owned(), port),
         })
-    }
-}
-
-fn split(place: &str) -> Result<(&str, Option<&str>), String> {
-    if let Some(rest) = place.strip_prefix('[') {
-        let (host, rest) =
-            rest.split_once(']').ok_or_else(|| format!("address {place}: missing ']' in address"))?;
-        return match (rest, rest.strip_prefix(':')) {
-            ("", _) => Ok((host, None)),
-            (_, Some(port)) => Ok((host, Some(port))),
-            _ => Err(format!("address {place}: unexpected text after ']' in address")),
-        };
-    }
-    if place.parse::<IpAddr>().is_ok() {
-        return Ok((place, None));
-    }
-    match place.rsplit_once(':') {
-        // Several colons without brackets are an IPv6 address; one with a zone has no port.
-        Some((host, _)) if host.contains(':') && place.contains('%') => Ok((place, None)),
-        Some((host, _)) if host.contains(':') => Err(format!("address {place}: too many colons in address")),
-        Some((host, port)) => Ok((host, Some(port))),
-        None => Ok((place, None)),
     }
 }
 

@@ -11,6 +11,7 @@ use crate::config::raw::RawConfig;
 use crate::text::secrets::{OMITTED, hide_credentials};
 use std::net::IpAddr;
 use std::ops::Range;
+use villein_text::address::split_port;
 
 /// Programs that succeed whatever their input is.
 const FILTERS: [&str; 8] = ["cat", "cut", "head", "sort", "tail", "tee", "tr", "wc"];
@@ -213,16 +214,16 @@ fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
 /// Whether a word is `HOST:PORT`, perhaps with a path, or a path on `localhost` or an address.
 fn lacks_scheme(word: &str) -> bool {
     let authority = word.split(['/', '?']).next().unwrap_or_default();
-    let has_port = authority.rsplit_once(':').is_some_and(|(host, port)| {
-        port.parse::<u16>().is_ok()
-            && host.chars().all(|one| one.is_ascii_alphanumeric() || ".-:[]".contains(one))
+    let has_port = split_port(authority).is_ok_and(|(host, port)| {
+        port.is_some_and(|port| port.parse::<u16>().is_ok())
+            && host.chars().all(|one| one.is_ascii_alphanumeric() || ".-:".contains(one))
     });
     has_port || word.contains('/') && (authority == "localhost" || authority.parse::<IpAddr>().is_ok())
 }
 
 fn of_url(scheme: &str, url: &Url, port: u16) -> Option<Mistake> {
     let Url { authority, host, path, .. } = url;
-    let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| !port.contains(']'));
+    let has_port = split_port(authority).is_ok_and(|(_, port)| port.is_some());
     let is_address = host.split('%').next().is_some_and(|ip| ip.parse::<IpAddr>().is_ok());
     let is_name = host.chars().all(|one| one.is_ascii_alphanumeric() || "-_.".contains(one))
         && !host.chars().all(|one| one.is_ascii_digit() || one == '.');

@@ -10,6 +10,7 @@ use crate::text::escape;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use villein_core::text::Text;
+use villein_text::address::split_port;
 
 /// The configuration under audit.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +36,7 @@ impl Reach {
         }
 
         let address = String::from_utf8_lossy(address);
-        let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host).trim_matches(['[', ']']);
+        let Ok((host, _)) = split_port(&address) else { return Reach::Network };
         let is_loopback = host.eq_ignore_ascii_case("localhost")
             || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback());
         if is_loopback { Reach::LocalUsers } else { Reach::Network }
