@@ -264,9 +264,7 @@ fn configuration(node: usize, ports: Ports, key: &str) -> String {
 
 /// Quotes a path for the shell, if necessary.
 pub(crate) fn quoted(path: &Path) -> String {
-    let path = path.to_string_lossy();
-    let is_plain = path.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-".contains(letter));
-    if is_plain { path.into_owned() } else { format!("'{}'", path.replace('\'', r"'\''")) }
+    shlex::try_quote(&path.to_string_lossy()).expect("a path has no NUL byte").into_owned()
 }
 
 #[cfg(test)]
@@ -283,6 +281,6 @@ mod tests {
     #[test]
     fn path_is_quoted_only_if_necessary() {
         assert_eq!(quoted(Path::new("/tmp/villein-demo-1")), "/tmp/villein-demo-1");
-        assert_eq!(quoted(Path::new("/tmp/it's $here")), r"'/tmp/it'\''s $here'");
+        assert_eq!(quoted(Path::new("/tmp/it's $here")), r#""/tmp/it's "'$here'"#);
     }
 }

@@ -7,6 +7,7 @@ use super::{Flaw, name, tilde};
 use crate::config::entry::exec;
 use std::ops::Range;
 use villein_core::character::{self, is_blank, plain};
+use villein_template::shell_word;
 
 /// Words that a shell understands without a program, separated by spaces.
 const BUILT_IN: &str = ". : alias bg break builtin cd command continue declare echo eval exit export false fg getopts \
@@ -306,13 +307,13 @@ pub fn without_shell(entry: &str) -> Option<Flaw> {
     tilde(&words[0])
 }
 
-/// A word as one types it for a shell.
+/// A word as one types it for a shell. Unlike [`shell_word`], it leaves `{}` and the letters of other scripts unquoted.
 pub fn quoted(word: &str) -> String {
     let is_plain = |character: char| character.is_alphanumeric() || "-_./=:,+@%".contains(character);
     if word == "{}" || !word.is_empty() && word.chars().all(is_plain) {
         return word.to_owned();
     }
-    format!("'{}'", word.replace('\'', r#"'"'"'"#))
+    shell_word(word)
 }
 
 #[cfg(test)]
