@@ -49,8 +49,6 @@
 
 mod broadcast;
 mod catalog;
-#[doc(hidden)]
-pub mod character;
 pub mod command;
 mod compat;
 pub mod config;
@@ -102,6 +100,7 @@ pub mod wire;
 #[doc(hidden)] // Its path in release 0.1.0.
 pub use compat::gather;
 pub use node::{Node, Stats};
+pub use villein_text::character;
 
 // The tests in `tests/` use the crate by this name, and the unit tests share their network.
 #[cfg(test)]

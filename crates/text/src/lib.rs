@@ -5,6 +5,7 @@
 //! type with nodes without depending on the whole node.
 
 pub mod address;
+pub mod character;
 
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
