@@ -1,5 +1,7 @@
 //! Recognizes text that comes from other template languages or from a word processor, and says what to write instead.
 
+use villein_text::character;
+
 /// A loop in Jinja2.
 const LOOP: &str = "{% for host in members %}{{ host.addr }}{% endfor %}";
 
@@ -65,17 +67,16 @@ fn language(tag: &str, source: &str) -> Option<&'static str> {
 
 fn character(rest: &str) -> Option<String> {
     let found = rest.chars().next()?;
+    if let Some(remedy) = character::remedy(found) {
+        return Some(remedy);
+    }
+
     let (name, meant) = match found {
-        '‘' | '’' | '‚' | '´' | '`' => ("a typographic quote", "'"),
-        '“' | '”' | '„' | '«' | '»' => ("a typographic quote", "\""),
-        '–' | '—' | '−' => ("a dash", "-"),
+        '´' | '`' => ("an accent", "'"),
         '&' => ("not an operator", "and"),
         '!' if !rest.starts_with("!=") => ("not an operator", "not"),
         '?' => ("not an operator", "A if CONDITION else B"),
         _ if found.is_ascii() => return None,
-        '\u{a0}' | '\u{202f}' => ("a no-break space", "a plain space"),
-        '\u{200b}'..='\u{200f}' | '\u{feff}' => ("invisible", "a plain space"),
-        _ if found.is_whitespace() => ("an unusual space", "a plain space"),
         _ => ("not allowed outside of quotes", "ASCII"),
     };
     Some(format!("'{found}' (U+{:04X}) is {name}: use {meant} instead", u32::from(found)))

@@ -142,7 +142,7 @@ fn lint_name(name: &[u8]) -> Option<&'static str> {
         Some("contains control characters")
     } else if has(char::is_whitespace) {
         Some("contains white space")
-    } else if has(|character| matches!(character, '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}')) {
+    } else if has(character::is_blank) {
         Some("contains invisible characters")
     } else if has(|character| !character.is_ascii() && character::plain(character) == Some('"')) {
         Some("contains typographic quotes")
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn problematic_node_names_warn() {
         let long = "x".repeat(200);
-        let cases: [(&[u8], bool); 13] = [
+        let cases: [(&[u8], bool); 14] = [
             (b"alpha-1.example", false),
             ("ünï".as_bytes(), false),
             (b"-x", false),
@@ -191,6 +191,7 @@ mod tests {
             (b"with space", true),
             ("with\u{3000}space".as_bytes(), true),
             ("web\u{feff}-1".as_bytes(), true),
+            ("web\u{200e}-1".as_bytes(), true),
             ("“web-1”".as_bytes(), true),
             (b"new\nline", true),
             (b"a/b", true),
