@@ -8,9 +8,10 @@
 
 use crate::inbox::{Arrival, Queued, Sender};
 use crate::limits;
+use crate::os::process::is_ignored;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
-use std::{fs, io, thread};
+use std::{io, thread};
 use villein_agent::internal::io::Input;
 use villein_agent::io::Signal;
 
@@ -18,7 +19,7 @@ use villein_agent::io::Signal;
 /// reaches a driver, as the news of a rejected reload.
 pub fn watch(inbox: Sender) -> io::Result<()> {
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP, SIGUSR1, SIGUSR2])?;
-    if is_ignored(SIGCHLD, &fs::read_to_string("/proc/self/status").unwrap_or_default()) {
+    if is_ignored(SIGCHLD).unwrap_or(true) {
         signals.add_signal(SIGCHLD)?;
     }
     let thread = thread::Builder::new().name("signals".to_owned()).stack_size(limits::THREAD_STACK);
@@ -40,26 +41,10 @@ pub fn watch(inbox: Sender) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether `/proc/self/status` lists the signal as ignored; true if the file cannot be read.
-fn is_ignored(signal: i32, status: &str) -> bool {
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    ignored.is_none_or(|mask| mask >> (signal - 1) & 1 == 1)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::inbox::inbox;
-
-    #[test]
-    fn ignored_signals_are_detected() {
-        let status = "SigBlk:\t0000000000000000\nSigIgn:\t0000000000011000\nSigCgt:\t0000000000000002\n";
-        for (signal, expected) in [(SIGCHLD, true), (SIGINT, false), (SIGTERM, false)] {
-            assert_eq!(is_ignored(signal, status), expected, "{signal}");
-        }
-        assert!(is_ignored(SIGCHLD, ""), "whatever is not known may be");
-    }
 
     #[test]
     fn signals_arrive_unless_meaningless() {

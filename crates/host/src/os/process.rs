@@ -49,6 +49,18 @@ pub fn boot() -> Option<String> {
     Some(fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?.trim().to_owned())
 }
 
+/// Whether this process ignores a signal, as it does SIGHUP under `nohup`. `None` without /proc.
+pub fn is_ignored(signal: i32) -> Option<bool> {
+    let status = fs::read("/proc/self/status").ok()?;
+    lists_as_ignored(&String::from_utf8_lossy(&status), signal)
+}
+
+fn lists_as_ignored(status: &str, signal: i32) -> Option<bool> {
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
+    let mask = u64::from_str_radix(mask.trim(), 16).ok()?;
+    Some(mask >> (signal - 1) & 1 == 1)
+}
+
 /// Parts of `/proc/PID/stat`.
 #[derive(Clone, Copy, Debug)]
 pub struct Stat {
@@ -128,5 +140,19 @@ mod tests {
             std::thread::yield_now();
         }
         assert!(child.wait().expect("it is ours").success());
+    }
+
+    #[test]
+    fn ignored_signals_are_detected() {
+        use signal_hook::consts::{SIGCHLD, SIGINT, SIGKILL, SIGPIPE, SIGTERM};
+
+        let status = "SigBlk:\t0000000000000000\nSigIgn:\t0000000000011000\nSigCgt:\t0000000000000002\n";
+        for (signal, expected) in [(SIGCHLD, true), (SIGINT, false), (SIGTERM, false)] {
+            assert_eq!(lists_as_ignored(status, signal), Some(expected), "{signal}");
+        }
+        assert_eq!(lists_as_ignored("", SIGCHLD), None);
+
+        // Rust's runtime ignores SIGPIPE, and nothing can ignore SIGKILL.
+        assert_eq!([SIGPIPE, SIGKILL].map(is_ignored), [Some(true), Some(false)]);
     }
 }

@@ -9,6 +9,7 @@ use std::{process, thread};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGPIPE, SIGTERM};
 use signal_hook::iterator::Signals;
 use villein_agent::internal::text::escape;
+use villein_host::internal::os::process::is_ignored;
 
 use super::docker;
 use crate::commands::warn;
@@ -32,7 +33,7 @@ impl Interruption {
     /// Takes over the signals. Call it just before the first change, so that Ctrl-C still cancels a build at once.
     pub(super) fn watch(&self) -> io::Result<()> {
         // Under `nohup`, the user wants the whole rollout to outlast the connection.
-        let hang_up = (!is_ignored(SIGHUP)).then_some(SIGHUP);
+        let hang_up = (is_ignored(SIGHUP) != Some(true)).then_some(SIGHUP);
         let mut signals = Signals::new([SIGINT, SIGTERM].into_iter().chain(hang_up))?;
         docker::shield_from_terminal();
 
@@ -136,14 +137,6 @@ impl<W: Write> Write for Output<W> {
     }
 }
 
-/// Whether this process has inherited that a signal is ignored. Without `/proc`, it is taken as not ignored.
-fn is_ignored(signal: i32) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .is_some_and(|mask| mask >> (signal - 1) & 1 == 1)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -157,11 +150,5 @@ mod tests {
 
         writeln!(full, "no more").expect("the error is absorbed");
         assert_eq!(interruption.conclude(&mut full), Some(141));
-    }
-
-    #[test]
-    fn ignored_signals_are_recognised() {
-        // Rust's runtime ignores SIGPIPE, and nothing can ignore SIGKILL.
-        assert!(is_ignored(SIGPIPE) && !is_ignored(signal_hook::consts::SIGKILL));
     }
 }

@@ -1,11 +1,12 @@
 //! Signals as a pollable descriptor.
 
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
-use std::{fs, io};
 
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
+use villein_host::internal::os::process::is_ignored;
 
 /// Meaning of a signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,9 +37,8 @@ impl Signals {
     pub(super) fn take(never_stops: bool) -> io::Result<Signals> {
         // With SIGCHLD ignored, the system would forget how children end.
         signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default())?;
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let mut wanted = SigSet::from(Signal::SIGCHLD);
-        for signal in REQUESTS.into_iter().filter(|signal| !is_ignored(*signal, &status)) {
+        for signal in REQUESTS.into_iter().filter(|signal| is_ignored(*signal as i32) != Some(true)) {
             wanted.add(signal);
         }
         let mut blocked = wanted;
@@ -70,11 +70,4 @@ impl AsFd for Signals {
 /// Unblocks all signals.
 pub(super) fn reset() -> io::Result<()> {
     Ok(SigSet::empty().thread_set_mask()?)
-}
-
-/// Whether `/proc/self/status` lists the signal as ignored.
-fn is_ignored(signal: Signal, status: &str) -> bool {
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    ignored.is_some_and(|mask| mask >> (signal as i32 - 1) & 1 == 1)
 }
