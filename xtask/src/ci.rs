@@ -54,21 +54,21 @@ const DEFAULT_LANES: [Lane; 7] = [
 
 const ADDITIONS: [Lane; 8] = [
     Lane::new("optimised", 2_000, "the packages as they ship; they replace those of dist"),
-    Lane::new("releases", 1_800, "the binaries of all earlier releases"),
+    Lane::new("releases", 600, "the binary of the latest release"),
     Lane::new("worlds", 2_400, "all random worlds, a larger fleet, and the search with three faults"),
     Lane::new("budgets", 120, "the instruction budgets; needs valgrind, and includes optimised"),
     Lane::new("packages", 180, "the system tests of the packages and the image; includes optimised"),
-    Lane::new("older", 300, "the system tests of the areas `upgrade` and `older`; includes releases"),
+    Lane::new("upgrade", 300, "the system tests of the area `upgrade`; includes releases"),
     Lane::new("book", 30, "the manual as a web site; needs mdBook"),
     Lane::new("advisories", 30, "the security advisories of all dependencies; needs their database"),
 ];
 
 /// Each lane that others include, with those others.
 const INCLUDED: [(&str, &[&str]); 4] = [
-    ("build", &["sim", "test", "slow", "system", "worlds", "budgets", "packages", "older"]),
+    ("build", &["sim", "test", "slow", "system", "worlds", "budgets", "packages", "upgrade"]),
     ("dist", &["system"]),
     ("optimised", &["budgets", "packages"]),
-    ("releases", &["older"]),
+    ("releases", &["upgrade"]),
 ];
 
 /// Runs the named lanes, or else the default ones, and prints a summary.
@@ -96,7 +96,7 @@ pub(crate) fn run(names: &[&str]) -> Result<(), String> {
         ci.test_lane("system", || tiers::run("system", &tiers::default_areas()));
         ci.test_lane("budgets", budgets);
         ci.test_lane("packages", || tiers::run("system", &tiers::WITH_DIST));
-        ci.test_lane("older", || tiers::run("system", &tiers::WITH_RELEASES));
+        ci.test_lane("upgrade", || tiers::run("system", &[tiers::WITH_RELEASE]));
         ci.test_lane("book", book::build);
         ci.lane("advisories", advisories);
     }
@@ -246,7 +246,7 @@ fn build() -> bool {
         && cargo::run(&["build", "--workspace", OPTIMISED, "--test=system", "--bins"])
 }
 
-/// At the lowest priority, these builds use the core that the links of the optimised build leave idle.
+/// At the lowest priority, this build uses the core that the links of the optimised build leave idle.
 fn build_releases() -> bool {
     let mut command = Command::new("nice");
     cargo::forget_own_package(&mut command);
@@ -289,7 +289,7 @@ mod tests {
                 "worlds",
                 "budgets",
                 "packages",
-                "older",
+                "upgrade",
                 "book",
                 "advisories"
             ]
@@ -298,7 +298,7 @@ mod tests {
         assert_eq!(lanes(&["test"]), ["build", "test"]);
         assert_eq!(lanes(&["system"]), ["build", "dist", "system"]);
         assert_eq!(lanes(&["budgets"]), ["build", "optimised", "budgets"]);
-        assert_eq!(lanes(&["older"]), ["build", "releases", "older"]);
+        assert_eq!(lanes(&["upgrade"]), ["build", "releases", "upgrade"]);
     }
 
     #[test]

@@ -15,11 +15,10 @@ use std::fs;
 use std::process::Command;
 
 /// The top-level modules of the system and extended tests.
-const AREAS: [(&str, &str); 12] = [
+const AREAS: [(&str, &str); 11] = [
     ("serf", "clusters with Serf agents, and comparisons with its commands"),
     ("stored", "the files that all earlier releases have stored"),
     ("upgrade", "the binary of the latest release"),
-    ("older", "the binaries of the releases before that"),
     ("network", "namespaces, partitions, changing addresses and hostile peers"),
     ("services", "DNS, load balancers, templates and monitoring"),
     ("consul", "the Consul API and its clients"),
@@ -30,8 +29,8 @@ const AREAS: [(&str, &str); 12] = [
     ("runtimes", "io_uring, and the agent under limits, other users and full disks"),
 ];
 
-/// The areas that only `.ci/run --full` runs, because they need builds of earlier releases.
-pub(crate) const WITH_RELEASES: [&str; 2] = ["upgrade", "older"];
+/// The area that only `.ci/run --full` runs, because it needs a build of the latest release.
+pub(crate) const WITH_RELEASE: &str = "upgrade";
 
 /// The modules whose tests use the output of `cargo xtask dist`.
 pub(crate) const WITH_DIST: [&str; 3] =
@@ -115,7 +114,7 @@ pub(crate) fn run(tier: &str, paths: &[&str]) -> Result<(), String> {
 
 /// The areas that every change must pass.
 pub(crate) fn default_areas() -> Vec<&'static str> {
-    AREAS.iter().map(|(name, _)| *name).filter(|name| !WITH_RELEASES.contains(name)).collect()
+    AREAS.iter().map(|(name, _)| *name).filter(|name| *name != WITH_RELEASE).collect()
 }
 
 /// Whether any package has a test target named `tier`.

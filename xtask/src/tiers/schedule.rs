@@ -16,7 +16,7 @@ const QUIET: &[&str] = &[
     "failover::outages",
     "services::availability",
     "docker::compose::guide_loses_no_request",
-    "older::restarts",
+    "serf::booted_hosts",
     "docker::compose::mounted_file",
     "docker::compose::agent_container_is_recreated_and_a_killed_rollout_is_finished",
     "failover::agent_restarts",

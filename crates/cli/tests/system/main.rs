@@ -22,7 +22,6 @@ mod docker;
 mod failover;
 mod harness;
 mod network;
-mod older;
 mod packaging;
 mod runtimes;
 mod serf;

@@ -64,7 +64,7 @@ fn secret_is_converted_rotated_and_restored_without_reaching_the_voter() {
 }
 
 /// Has a new host with the key use a store whose only voter knows nothing of encrypted prefixes.
-pub(crate) fn keep_a_secret(voter: &Host, ip: &str) {
+fn keep_a_secret(voter: &Host, ip: &str) {
     let holder = &Host::new(
         "holder",
         ip,

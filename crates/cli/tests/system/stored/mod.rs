@@ -3,10 +3,12 @@
 mod recordings;
 pub(crate) mod release_0_1;
 mod release_0_2;
-pub(crate) mod release_0_3;
-pub(crate) mod release_0_4;
-pub(crate) mod release_0_5;
-pub(crate) mod release_0_6;
-pub(crate) mod release_0_7;
-pub(crate) mod release_0_8;
+mod release_0_3;
+mod release_0_4;
+mod release_0_5;
+mod release_0_6;
+mod release_0_7;
+mod release_0_8;
+pub(crate) mod release_0_9;
+pub(crate) mod since_0_8;
 mod voters;

@@ -13,17 +13,13 @@ const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/0.3.0"
 
 const KEY: &str = "oHIl8iABF8XThqK3BJTy/KqSypsCU5KpNORj0/I6lVU=";
 
+/// Starts `rel1` from the stored files, in a namespace because they name addresses.
 #[test]
 fn agent_resumes_from_stored_state() {
-    continue_beside(Program::Villein.path(), "stored-0-3");
-}
-
-/// Starts `rel1` from the stored files, in a namespace because they name addresses. The member `rel2` runs `peer`.
-pub(crate) fn continue_beside(peer: &str, name: &str) {
     if !can_run(&[("curl", "curl")]) {
         return;
     }
-    let (net, dir) = (Net::new(name), TempDir::new(name));
+    let (net, dir) = (Net::new("stored-0-3"), TempDir::new("stored-0-3"));
     assert_eq!(run(Command::new("cp").arg("-R").arg(format!("{STORED}/.")).arg(dir.root())).status, Some(0));
     fs::create_dir(dir.path("run")).expect("the directory is writable");
     // The duty's `stop` removes this file. It must not run, because the stored mark says that the duty had stopped.
@@ -31,16 +27,16 @@ pub(crate) fn continue_beside(peer: &str, name: &str) {
     let service =
         r#"{"services": [{"name": "web", "port": 8081, "check": "true", "tags": {"version": "1.5"}}]}"#;
     fs::write(dir.path("rel2.json"), service).expect("the directory is writable");
-    let start = |program: &str, ip: &str, flags: &[&str]| {
-        let mut command = net.command(program);
+    let start = |ip: &str, flags: &[&str]| {
+        let mut command = net.command(Program::Villein.path());
         command.arg("agent").args(flags).current_dir(dir.root());
         let agent = Agent::spawn(command, &format!("{ip}:7373"));
         agent.wait_for(&format!("EventMemberJoin: rel{} ", &ip[ip.len() - 1..]));
         agent
     };
     let flags = ["-node=rel2", "-bind=127.49.0.2", "-rpc-addr=127.49.0.2:7373", "-config-file=rel2.json"];
-    let rel2 = start(peer, "127.49.0.2", &[&flags[..], &["-encrypt", KEY]].concat());
-    let rel1 = start(Program::Villein.path(), "127.49.0.1", &["-config-file=agent.json"]);
+    let rel2 = start("127.49.0.2", &[&flags[..], &["-encrypt", KEY]].concat());
+    let rel1 = start("127.49.0.1", &["-config-file=agent.json"]);
 
     // With the stored key it rejoins the member of its snapshot, which sees the stored tag and drain.
     let own = "dc=東京,rack=7,role=db,villein_services=+web:8080:version:1.4;-db:5432;!mail:25";

@@ -102,19 +102,14 @@ impl Site {
 
 #[test]
 fn agent_resumes_from_stored_state() {
-    resume_beside(Program::Villein.path(), "stored-0-4");
-}
-
-/// Starts `rel1` from the stored files. The member `rel2` runs `peer`.
-pub(crate) fn resume_beside(peer: &str, name: &str) {
-    let Some(site) = Site::new(name) else { return };
+    let Some(site) = Site::new("stored-0-4") else { return };
     // The duty's `stop` removes this file. It must not run, because the stored mark says that the duty had stopped.
     site.write("job-runs", "");
     site.write(
         "rel2.json",
         r#"{"services": [{"name": "web", "port": 8081, "check": "true", "tags": {"version": "2"}}]}"#,
     );
-    let rel2 = site.start_rel2(peer, &["-config-file=rel2.json"]);
+    let rel2 = site.start_rel2(Program::Villein.path(), &["-config-file=rel2.json"]);
     let rel1 = site.start_rel1();
 
     // With the stored key it rejoins the member of its snapshot, which sees the stored tag, drain and registrations.

@@ -17,7 +17,7 @@ const FIXTURE: Fixture = Fixture {
 /// The boot in which the files were written.
 const BOOT_ID: &str = "3733a0d6-68ad-4c6b-a98e-3ebc209e49f9";
 
-pub(crate) fn site(name: &str) -> Option<Site> {
+fn site(name: &str) -> Option<Site> {
     let site = Site::new(&FIXTURE, name)?;
     let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("/proc is mounted");
     site.edit("rel1/snapshot.instances", BOOT_ID, boot_id.trim_end());
@@ -25,7 +25,7 @@ pub(crate) fn site(name: &str) -> Option<Site> {
 }
 
 /// Asserts that another host sees the session, the tag, the drain and the registration of `rel1`.
-pub(crate) fn assert_state_is_kept(site: &Site, other: &Agent) {
+fn assert_state_is_kept(site: &Site, other: &Agent) {
     site.assert_session_holds_its_lock("held", "rel1", 15);
     site.shows(other, "members -status=alive -name=rel1", "dc=東京,rack=7,");
     site.shows(other, "services", "rel1:9001 (api1)\n");

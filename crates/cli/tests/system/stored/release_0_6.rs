@@ -23,12 +23,12 @@ const MOVES: [(&str, &str); 3] = [
     ("pair", "pair moved from rel3 to rel2: an operator moved it"),
 ];
 
-pub(crate) fn site(name: &str) -> Option<Site> {
+fn site(name: &str) -> Option<Site> {
     Site::new(&FIXTURE, name)
 }
 
 /// Asserts that another host sees the session, the tag, the drain and the registrations of `rel1`, and the stored problems.
-pub(crate) fn assert_state_is_kept(site: &Site, other: &Agent) {
+fn assert_state_is_kept(site: &Site, other: &Agent) {
     site.assert_session_holds_its_lock("released", "rel1", 39);
     site.shows(other, "members -status=alive -name=rel1", "dc=東京,rack=7,");
     for instance in ["rel1:9001\n", "rel1:9003 (cart-1)", "rel1:8090 (green) out: drained\n"] {

@@ -22,12 +22,12 @@ const OPEN_ALERTS: [(&str, &str); 3] = [
     ("74ae42c3a36adc56", "instance-failing"),
 ];
 
-pub(crate) fn site(name: &str) -> Option<Site> {
+fn site(name: &str) -> Option<Site> {
     Site::new(&FIXTURE, name)
 }
 
 /// Asserts that another host sees the session, and the tag, the drain and the registration of `rel1`.
-pub(crate) fn assert_state_is_kept(site: &Site, other: &Agent) {
+fn assert_state_is_kept(site: &Site, other: &Agent) {
     site.assert_session_holds_its_lock("released", "rel2", 11);
     site.shows(other, "members -status=alive -name=rel1", "dc=東京,rack=7,");
     for instance in ["rel1:9003 (cart-1)", "rel1:8090 (green) out: drained\n"] {

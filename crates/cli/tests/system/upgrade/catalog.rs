@@ -1,34 +1,22 @@
-//! The catalog's instances between an earlier release and this build, on the wire and in the state files.
+//! The catalog's instances between the latest release and this build, on the wire and in the state files.
 
 use crate::consul::register;
 use crate::harness::on_every_runtime;
-use crate::harness::releases::{Release, V0_8};
+use crate::harness::releases::released_binary;
 use crate::support::host::{Host, http, succeeds, villein};
 use crate::support::{Runtime, run, wait_until};
 use serde_json::{Value, json};
 use std::process::Command;
 
 on_every_runtime! {
-    instances_spread_both_ways_with_0_8,
-    instances_survive_a_downgrade_to_0_8_and_an_upgrade,
-}
-
-fn instances_spread_both_ways_with_0_8(runtime: Runtime) {
-    spread_both_ways(runtime, V0_8, "127.55.80");
-}
-
-fn instances_survive_a_downgrade_to_0_8_and_an_upgrade(runtime: Runtime) {
-    downgrade_and_upgrade(runtime, V0_8, "127.55.81");
+    instances_spread_both_ways,
+    instances_survive_a_downgrade_and_an_upgrade,
 }
 
 #[test]
-fn https_markers_spread_both_ways_with_0_8() {
-    spread_https_markers(V0_8, "127.55.89");
-}
-
-pub(crate) fn spread_https_markers(release: Release, net: &str) {
-    let Some(program) = release.binary() else { return };
-    let [mut new, mut old] = hosts(Runtime::Smol, &program, net);
+fn https_markers_spread_both_ways() {
+    let Some(program) = released_binary() else { return };
+    let [mut new, mut old] = hosts(Runtime::Smol, &program, "127.55.89");
     for host in [&new, &old] {
         // A port is announced even while its certificate is missing.
         let (address, missing) = (format!("{}:7381", host.ip), host.dir.path("missing.pem"));
@@ -46,8 +34,8 @@ pub(crate) fn spread_https_markers(release: Release, net: &str) {
 }
 
 #[test]
-fn twins_spread_both_ways_with_0_8_and_survive_a_downgrade() {
-    let Some(program) = V0_8.binary() else { return };
+fn twins_spread_both_ways_and_survive_a_downgrade() {
+    let Some(program) = released_binary() else { return };
     let [mut new, mut old] = hosts(Runtime::Smol, &program, "127.55.88");
     for host in [&new, &old] {
         host.reload(&json!({"consul_addr": [format!("{}:8500", host.ip)], "exact_registrations": true}));
@@ -85,8 +73,8 @@ fn assert_see_twins(hosts: [&Host; 2], expected: &str) {
     }
 }
 
-/// Replaces the agent of a host with one of `program`, on smol: an earlier release may be built without glommio.
-pub(crate) fn downgrade(host: &mut Host, program: &str) {
+/// Replaces the agent of a host with one of `program`, on smol: `.ci/releases` builds it without glommio.
+pub(super) fn downgrade(host: &mut Host, program: &str) {
     host.runtime = Runtime::Smol;
     let mut command = Command::new(program);
     command.args(["agent", &host.runtime.flag()]);
@@ -94,7 +82,7 @@ pub(crate) fn downgrade(host: &mut Host, program: &str) {
 }
 
 /// A host that runs this build, and one that runs `program`. They have not met yet.
-pub(crate) fn hosts(runtime: Runtime, program: &str, net: &str) -> [Host; 2] {
+pub(super) fn hosts(runtime: Runtime, program: &str, net: &str) -> [Host; 2] {
     let host = |name, number, runtime_of_host| {
         Host::new(name, &runtime.here(&format!("{net}.{number}")), runtime_of_host, |_| json!({}))
     };
@@ -103,9 +91,9 @@ pub(crate) fn hosts(runtime: Runtime, program: &str, net: &str) -> [Host; 2] {
     [host("new", 1, runtime), old]
 }
 
-pub(crate) fn spread_both_ways(runtime: Runtime, release: Release, net: &str) {
-    let Some(program) = release.binary() else { return };
-    let [new, old] = hosts(runtime, &program, net);
+fn instances_spread_both_ways(runtime: Runtime) {
+    let Some(program) = released_binary() else { return };
+    let [new, old] = hosts(runtime, &program, "127.55.80");
     // Each agent gets its commands from the other release's binary.
     let on_old = |args: &str| drop(succeeds(&old, args));
     let on_new = |args: &str| {
@@ -142,9 +130,9 @@ pub(crate) fn spread_both_ways(runtime: Runtime, release: Release, net: &str) {
     }
 }
 
-pub(crate) fn downgrade_and_upgrade(runtime: Runtime, release: Release, net: &str) {
-    let Some(program) = release.binary() else { return };
-    let [mut new, mut old] = hosts(runtime, &program, net);
+fn instances_survive_a_downgrade_and_an_upgrade(runtime: Runtime) {
+    let Some(program) = released_binary() else { return };
+    let [mut new, mut old] = hosts(runtime, &program, "127.55.81");
     succeeds(&new, &format!("join {}", old.ip));
     for (host, id) in [(&new, "n"), (&old, "o")] {
         succeeds(host, &format!("register -service=web -id={id} -port=80 -check=none"));

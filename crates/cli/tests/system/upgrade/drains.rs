@@ -1,13 +1,13 @@
 //! Drains across a downgrade and the next upgrade.
 
 use super::catalog::downgrade;
-use crate::harness::releases::{Release, V0_8};
+use crate::harness::releases::released_binary;
 use crate::support::Runtime;
 use crate::support::host::{Host, succeeds, villein};
 use serde_json::json;
 
 /// A host with a drain of each kind, on which only `mail` is in service.
-pub(crate) fn drained_host(ip: &str) -> Host {
+fn drained_host(ip: &str) -> Host {
     let services = [("db", 1), ("mail", 2), ("web", 3)]
         .map(|(name, port)| json!({"name": name, "port": port, "check": "true"}));
     let host = Host::new("host", ip, Runtime::Smol, |_| json!({"services": services}));
@@ -20,13 +20,9 @@ pub(crate) fn drained_host(ip: &str) -> Host {
 }
 
 #[test]
-fn drains_changed_under_0_8_stay_changed_after_the_upgrade() {
-    change_drains_under(V0_8, "127.55.87.1");
-}
-
-pub(crate) fn change_drains_under(release: Release, ip: &str) {
-    let Some(program) = release.binary() else { return };
-    let mut host = drained_host(ip);
+fn drains_changed_after_a_downgrade_stay_changed_after_the_upgrade() {
+    let Some(program) = released_binary() else { return };
+    let mut host = drained_host("127.55.87.1");
     succeeds(&host, "register -service=app -id=absent -port=6 -check=none");
     succeeds(&host, "drain -instance=absent");
     succeeds(&host, "register -service=app -id=absent -port=6 -check=none -ttl=1s");

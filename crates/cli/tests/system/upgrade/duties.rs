@@ -1,35 +1,25 @@
-//! Duties in a cluster with Serf and earlier releases.
+//! Duties in a cluster with Serf and the latest release.
 
 use crate::harness::gateways::{FIRST, Gateways, V4, hold_address_duty};
-use crate::harness::releases::{Release, V0_8};
+use crate::harness::releases::released_binary;
 use crate::harness::{has_serf, on_every_runtime};
 use crate::support::{Agent, Program, Runtime, TempDir, run, wait_until};
-use std::ffi::OsStr;
 use std::process::Command;
 
 on_every_runtime! {
-    duty_stays_put_across_restarts_with_0_8,
+    duty_stays_put_across_restarts,
 }
 
-fn duty_stays_put_across_restarts_with_0_8(runtime: Runtime) {
-    restart_mixed_releases(runtime, [V0_8; 3], "127.51.80");
-}
-
-/// The voters are agents of this build and of the first two releases. Agents of the third and of Serf are members.
-pub(crate) fn restart_mixed_releases(runtime: Runtime, releases: [Release; 3], net: &str) {
-    let ([Some(voter), Some(oldest_voter), Some(member)], true) = (releases.map(Release::binary), has_serf())
-    else {
-        return;
-    };
+/// The voters are one agent of this build and two of the release. A further agent of the release and one of Serf are members.
+fn duty_stays_put_across_restarts(runtime: Runtime) {
+    let Some(old) = released_binary().filter(|_| has_serf()) else { return };
     let dir = TempDir::new("duties-releases");
-    let ip = |number: usize| runtime.here(&format!("{net}.{}", number + 1));
+    let ip = |number: usize| runtime.here(&format!("127.51.80.{}", number + 1));
     // The lease leaves a busy machine twelve seconds for a restart.
     let text = r#"{"lease_voters": ["a", "b", "c"], "lease_time": "20s", "duties": [{"name": "x",
         "start": "touch on.$SERF_SELF_NAME; echo on.* >>journal", "stop": "rm -f on.$SERF_SELF_NAME"}]}"#;
     std::fs::write(dir.path("agent.json"), text).expect("the directory can be written");
-    let ours = OsStr::new(Program::Villein.path());
-    let programs =
-        [ours, voter.as_ref(), oldest_voter.as_ref(), member.as_ref(), OsStr::new(Program::Serf.path())];
+    let programs = [Program::Villein.path(), &old, &old, &old, Program::Serf.path()];
     let start = |at: usize| {
         let (name, rpc) = (["a", "b", "c", "d", "e"][at], format!("{}:7373", ip(at)));
         let mut command = Command::new(programs[at]);
@@ -59,7 +49,6 @@ pub(crate) fn restart_mixed_releases(runtime: Runtime, releases: [Release; 3], n
     wait(0, &["duties"], "Voters: a, b, c\n");
     ask(2, &["drain", "-off"]);
     wait(2, &["duties"], "waiting: c");
-    // A voter of 0.2.0 forgets its grants, so it comes last.
     for together in [&[0][..], &[1], &[0, 1], &[0, 1, 2, 3, 4]] {
         for at in together {
             agents[*at].signal("TERM");
@@ -79,19 +68,19 @@ pub(crate) fn restart_mixed_releases(runtime: Runtime, releases: [Release; 3], n
 
 /// The package replaces `hold-address` and the binary while an old guard runs, which then calls the new ones.
 #[test]
-fn address_survives_upgrade_from_0_8() {
-    let Some(old) = V0_8.binary() else { return };
+fn address_survives_upgrade() {
+    let Some(old) = released_binary() else { return };
     keep_address_across("upgrade", &old, Program::Villein.path());
 }
 
 #[test]
-fn address_survives_rollback_to_0_8() {
-    let Some(old) = V0_8.binary() else { return };
+fn address_survives_rollback() {
+    let Some(old) = released_binary() else { return };
     keep_address_across("rollback", Program::Villein.path(), &old);
 }
 
 /// Replaces the leader's agent by the other binary, back, and by the other one again.
-pub(crate) fn keep_address_across(test: &str, first: &str, other: &str) {
+fn keep_address_across(test: &str, first: &str, other: &str) {
     let Some(mut site) = Gateways::new(test) else { return };
     std::os::unix::fs::symlink(Program::Villein.path(), site.dir.path("bin/villein")).expect("it is new");
     let duty = hold_address_duty();

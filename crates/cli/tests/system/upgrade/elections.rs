@@ -1,18 +1,14 @@
 //! A duty without a quorum on two hosts, one of which runs the latest release.
 
 use crate::harness::gateways::{FIRST, Gateways, SECOND, V4};
-use crate::harness::releases::{Release, V0_8};
+use crate::harness::releases::released_binary;
 use nix::sys::signal::Signal;
 use serde_json::json;
 
 #[test]
-fn pair_with_0_8_fails_over_both_ways() {
-    fail_over_both_ways(V0_8, "pair-mixed");
-}
-
-pub(crate) fn fail_over_both_ways(release: Release, test: &str) {
-    let Some(old) = release.binary() else { return };
-    let Some(mut site) = Gateways::new(test) else { return };
+fn mixed_pair_fails_over_both_ways() {
+    let Some(old) = released_binary() else { return };
+    let Some(mut site) = Gateways::new("pair-mixed") else { return };
     site.voters.clear();
     site.elect(&old, &json!({"name": "www", "addresses": [V4], "quorum": false}));
 

@@ -1,29 +1,19 @@
 //! The stored event queue across a downgrade and an upgrade.
 
 use crate::harness::on_every_runtime;
-use crate::harness::releases::{Release, V0_8};
+use crate::harness::releases::released_binary;
 use crate::runtimes::agents::event_queue::Host;
 use crate::support::{Agent, Runtime, ask_all, event};
 use std::process::Command;
 
 on_every_runtime! {
-    queued_events_keep_their_order_across_a_downgrade_to_0_8,
+    queued_events_keep_their_order_across_a_downgrade,
 }
 
-fn queued_events_keep_their_order_across_a_downgrade_to_0_8(runtime: Runtime) {
-    downgrade_with_queued_events(runtime, V0_8, "127.49.31.2", true, "e0 e1 e2 e3 e4");
-}
-
-/// The events e1 and e2 are queued at the downgrade. With `fires`, e3 is sent under the release. e4 follows the upgrade.
-pub(crate) fn downgrade_with_queued_events(
-    runtime: Runtime,
-    release: Release,
-    ip: &str,
-    fires: bool,
-    expected: &str,
-) {
-    let Some(program) = release.binary() else { return };
-    let host = Host::new(runtime, ip);
+/// The events e1 and e2 are queued at the downgrade. The event e3 is sent under the release, and e4 follows the upgrade.
+fn queued_events_keep_their_order_across_a_downgrade(runtime: Runtime) {
+    let Some(program) = released_binary() else { return };
+    let host = Host::new(runtime, "127.49.31.2");
     let handler = format!("-event-handler=user={}", host.patient());
     let mut first = host.start(&[&handler]);
     ask_all(&first, ["e0", "e1", "e2"].map(|name| event(name, None)));
@@ -47,10 +37,8 @@ pub(crate) fn downgrade_with_queued_events(
     ]);
     let mut older = Agent::spawn(command, &first.rpc);
     older.wait_for("EventMemberJoin: a");
-    if fires {
-        ask_all(&older, [event("e3", None)]);
-        host.wait_for("ran", "e3 ends\n", &older);
-    }
+    ask_all(&older, [event("e3", None)]);
+    host.wait_for("ran", "e3 ends\n", &older);
     older.signal("TERM");
     older.wait();
     assert!(!older.output().contains("damaged"), "{}", older.output());
@@ -59,7 +47,9 @@ pub(crate) fn downgrade_with_queued_events(
     ask_all(&next, [event("e4", None)]);
     host.wait_for("ran", "e4 ends\n", &next);
     let ran = host.dir.read("ran");
-    assert_eq!(ran.lines().filter(|line| !line.ends_with("ends")).collect::<Vec<_>>().join(" "), expected);
-    let is_named = next.output().contains("has handled later ones since: user e1, user e2");
-    assert_eq!(is_named, !expected.contains("e1"), "{}", next.output());
+    assert_eq!(
+        ran.lines().filter(|line| !line.ends_with("ends")).collect::<Vec<_>>().join(" "),
+        "e0 e1 e2 e3 e4"
+    );
+    assert!(!next.output().contains("has handled later ones since"), "{}", next.output());
 }

@@ -1,27 +1,15 @@
-//! The crate `villein` as the client of an older agent.
+//! The crate `villein` as the client of an agent of the latest release.
 
-use crate::harness::releases::{Release, V0_8};
+use crate::harness::releases::released_binary;
 use crate::support::library::{connector, finish};
 use crate::support::{Agent, Runtime, TempDir};
 use std::process::Command;
 use villein::{Error, Instance, Service};
 
-pub(crate) fn assert_is_unsupported(program: &str, ip: &str) {
-    let (mut command, rpc) = (Command::new(program), format!("{ip}:7373"));
-    command.args(["agent", "-node=old", "-bind", ip, "-rpc-addr", &rpc]);
-    let agent = Agent::spawn(command, &rpc);
-    agent.wait_for("Serf agent running");
-    let outcome = finish(connector(&agent).connect());
-    assert!(matches!(outcome, Err(Error::UnsupportedAgent)), "{program}: {outcome:?}");
-}
-
 #[test]
-fn connect_to_0_8_gives_services_events_and_leases() -> Result<(), Error> {
-    use_services_events_and_leases(V0_8, "127.85.68.1")
-}
-
-pub(crate) fn use_services_events_and_leases(release: Release, ip: &str) -> Result<(), Error> {
-    let Some(program) = release.binary() else { return Ok(()) };
+fn connector_gives_services_events_and_leases() -> Result<(), Error> {
+    let Some(program) = released_binary() else { return Ok(()) };
+    let ip = "127.85.68.1";
     let (dir, rpc) = (TempDir::new("library-released"), format!("{ip}:7373"));
     std::fs::write(dir.path("agent.json"), r#"{"lease_voters": ["old"], "lease_time": "2s"}"#)
         .expect("the directory is writable");

@@ -1,23 +1,20 @@
-//! The binary of an earlier release shares a cluster with this one.
+//! The binary of the latest release shares a cluster with this one.
 
 use crate::harness::on_every_runtime;
-use crate::harness::releases::{Release, V0_8};
+use crate::harness::releases::released_binary;
 use crate::stored::release_0_1::KEYS;
 use crate::support::{Agent, Printed, Program, Runtime, TempDir, client, count, first, run, wait_until};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 on_every_runtime! {
-    cluster_with_0_8_works,
-}
-
-fn cluster_with_0_8_works(runtime: Runtime) {
-    share_a_cluster(runtime, V0_8, "127.74.7");
+    mixed_cluster_shares_events_queries_and_keys,
 }
 
 /// Everything that members do together works both ways.
-pub(crate) fn share_a_cluster(runtime: Runtime, release: Release, net: &str) {
-    let Some(program) = release.binary().map(PathBuf::from) else { return };
+fn mixed_cluster_shares_events_queries_and_keys(runtime: Runtime) {
+    let Some(program) = released_binary().map(PathBuf::from) else { return };
+    let net = "127.74.7";
     let dir = TempDir::new("released-cluster");
     let start = |program: &Path, event_loop: Runtime, host: u8, name: &str| {
         let ip = runtime.here(&format!("{net}.{host}"));
@@ -71,7 +68,6 @@ pub(crate) fn share_a_cluster(runtime: Runtime, release: Release, net: &str) {
         let changed = client(Program::Villein, agent, &["keys", &format!("{step}={}", KEYS[1])]);
         assert_eq!(changed.status, Some(0), "{changed:?}");
     }
-    // Its commands know no socket, and need no token when root runs them.
     let mut command = Command::new(&program);
     command.args(["keys", &format!("-remove={}", KEYS[0])]).env("SERF_RPC_ADDR", &new.rpc);
     let removed = run(&mut command);

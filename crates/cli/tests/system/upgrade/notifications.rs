@@ -1,6 +1,6 @@
 //! Notifying hosts of the latest release and of this build, in one group.
 
-use crate::harness::releases::{Release, V0_8};
+use crate::harness::releases::released_binary;
 use crate::support::host::{Host, succeeds};
 use crate::support::{Kind, Runtime, TempDir, wait_until};
 use serde_json::{Value, json};
@@ -8,23 +8,24 @@ use std::process::Command;
 
 #[test]
 fn dead_host_gives_two_messages_while_the_first_notifier_is_upgraded() {
-    report_dead_host(V0_8, "127.69.88", 0);
+    report_dead_host(0);
 }
 
 #[test]
 fn dead_host_gives_two_messages_while_the_first_notifier_is_rolled_back() {
-    report_dead_host(V0_8, "127.69.88", 1);
+    report_dead_host(1);
 }
 
-/// Of the notifying hosts `a` and `b`, the one at the index `old` runs `release`. They swap their releases while the alert is open.
-pub(crate) fn report_dead_host(release: Release, net: &str, old: usize) {
-    let Some(program) = release.binary() else { return };
+/// Of the notifying hosts `a` and `b`, the one at the index `old` runs the release. They swap their releases while the alert is open.
+fn report_dead_host(old: usize) {
+    let Some(program) = released_binary() else { return };
     let released = || {
         let mut command = Command::new(&program);
         command.arg("agent");
         command
     };
 
+    let net = "127.69.88";
     let inbox = TempDir::new(&format!("mixed-alerts-{net}-{old}"));
     let start = |name: &str, number: usize| {
         let settings = json!({

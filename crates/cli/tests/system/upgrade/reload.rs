@@ -1,15 +1,15 @@
 //! `villein reload` while the command and the agent are of different releases.
 
 use super::catalog::hosts;
-use crate::harness::releases::V0_8;
+use crate::harness::releases::released_binary;
 use crate::support::{Program, Runtime, run};
 use serde_json::json;
 use std::fs;
 use std::process::Command;
 
 #[test]
-fn reload_is_previewed_and_applied_both_ways_with_0_8() {
-    let Some(program) = V0_8.binary() else { return };
+fn reload_is_previewed_and_applied_both_ways() {
+    let Some(program) = released_binary() else { return };
     let [new, old] = hosts(Runtime::Smol, &program, "127.69.178");
 
     for (client, host) in [(Program::Villein.path(), &old), (&program, &new)] {

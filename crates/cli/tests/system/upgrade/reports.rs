@@ -1,7 +1,7 @@
 //! The facts that hosts of the latest release and of this build report to each other as text.
 
 use super::catalog::hosts;
-use crate::harness::releases::V0_8;
+use crate::harness::releases::released_binary;
 use crate::support::host::{Host, succeeds};
 use crate::support::{Program, Runtime, first, run};
 use serde_json::json;
@@ -19,8 +19,8 @@ fn assert_all_show(program: &str, hosts: [&Host; 2], args: &str, text: &str) {
 }
 
 #[test]
-fn results_of_site_checks_are_read_both_ways_with_0_8() {
-    let Some(program) = V0_8.binary() else { return };
+fn results_of_site_checks_are_read_both_ways() {
+    let Some(program) = released_binary() else { return };
     let [new, old] = hosts(Runtime::Smol, &program, "127.69.179");
     succeeds(&new, &format!("join {}", old.ip));
 
@@ -34,8 +34,8 @@ fn results_of_site_checks_are_read_both_ways_with_0_8() {
 }
 
 #[test]
-fn reasons_of_drains_and_checks_are_read_both_ways_with_0_8() {
-    let Some(program) = V0_8.binary() else { return };
+fn reasons_of_drains_and_checks_are_read_both_ways() {
+    let Some(program) = released_binary() else { return };
     let [new, old] = hosts(Runtime::Smol, &program, "127.69.180");
     succeeds(&new, &format!("join {}", old.ip));
 

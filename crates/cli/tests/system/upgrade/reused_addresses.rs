@@ -1,7 +1,7 @@
-//! Another cluster, of any release or of Serf, takes over the address of a seed.
+//! Another cluster, of the latest release or of Serf, takes over the address of a seed.
 
 use crate::harness::members;
-use crate::harness::releases::V0_8;
+use crate::harness::releases::released_binary;
 use crate::support::{Agent, Program, TempDir, client, count, wait_until};
 use std::process::Command;
 
@@ -48,7 +48,7 @@ pub(crate) fn two_clusters_stay_two(program: &str, net: &str) {
 
 #[test]
 fn foreign_cluster_at_a_seed_address_is_not_joined() {
-    if let Some(program) = V0_8.binary() {
+    if let Some(program) = released_binary() {
         two_clusters_stay_two(&program, "127.83.3");
     }
 }

@@ -1,7 +1,7 @@
 //! Signed `exec` between the latest release and this build.
 
 use crate::harness::has_programs;
-use crate::harness::releases::{Release, V0_8};
+use crate::harness::releases::released_binary;
 use crate::network::signed_exec::{assert_prints, authorize, keygen};
 use crate::network::ssh_agent::SshAgent;
 use crate::runtimes::agents::exec::{Hosts, KEY};
@@ -9,13 +9,9 @@ use crate::support::{Agent, Program, Runtime, run};
 use std::process::Command;
 
 #[test]
-fn signed_requests_run_both_ways_with_0_8() {
-    sign_both_ways(V0_8, 80);
-}
-
-pub(crate) fn sign_both_ways(release: Release, net: u8) {
-    let Some(program) = release.binary().filter(|_| has_programs(&["ssh-keygen"])) else { return };
-    let mut hosts = Hosts::new(Runtime::Smol, net);
+fn signed_requests_run_both_ways() {
+    let Some(program) = released_binary().filter(|_| has_programs(&["ssh-keygen"])) else { return };
+    let mut hosts = Hosts::new(Runtime::Smol, 80);
     let key = keygen(&hosts.dir, "alice", "ed25519", "");
     authorize(&hosts.dir, "alice");
     hosts.add(Runtime::Smol, "new", "signed.json");

@@ -2,8 +2,8 @@
 
 use super::catalog::downgrade;
 use crate::harness::on_every_runtime;
-use crate::harness::releases::{Release, V0_8};
-use crate::stored::release_0_8;
+use crate::harness::releases::released_binary;
+use crate::stored::{release_0_9, since_0_8};
 use crate::support::host::{Host, succeeds, villein};
 use crate::support::{Program, Runtime, first, run, wait_until};
 use serde_json::{Value, json};
@@ -11,16 +11,12 @@ use std::fs;
 use std::process::Command;
 
 on_every_runtime! {
-    store_with_0_8_works_under_a_leader_of_each_release,
+    store_works_under_a_leader_of_each_release,
 }
 
-fn store_with_0_8_works_under_a_leader_of_each_release(runtime: Runtime) {
-    share_a_store_with_long_keys(runtime, V0_8, "127.69.80");
-}
-
-pub(crate) fn share_a_store_with_long_keys(runtime: Runtime, release: Release, net: &str) {
-    let Some(program) = release.binary() else { return };
-    let [old, new, _third] = share_a_store(runtime, &program, net);
+fn store_works_under_a_leader_of_each_release(runtime: Runtime) {
+    let Some(program) = released_binary() else { return };
+    let [old, new, _third] = share_a_store(runtime, &program, "127.69.80");
 
     // A long key raises the log's version, which both releases support.
     let key = "k".repeat(4096);
@@ -34,8 +30,8 @@ pub(crate) fn share_a_store_with_long_keys(runtime: Runtime, release: Release, n
 }
 
 #[test]
-fn encrypted_values_are_read_both_ways_with_0_8() {
-    let Some(program) = V0_8.binary() else { return };
+fn encrypted_values_are_read_both_ways() {
+    let Some(program) = released_binary() else { return };
     let key = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
     let settings = json!({
         "voter": false, "encrypted_prefixes": [{"prefix": "secret/"}],
@@ -63,8 +59,8 @@ fn encrypted_values_are_read_both_ways_with_0_8() {
 
 /// The steps of the secrets guide, with one holder of the key and one other host of each release.
 #[test]
-fn prefix_is_converted_and_rotated_without_force_beside_0_8() {
-    let Some(program) = V0_8.binary() else { return };
+fn prefix_is_converted_and_rotated_without_force_in_a_mixed_cluster() {
+    let Some(program) = released_binary() else { return };
     let mut hosts = [("old-voter", 211), ("new-other", 212), ("old-holder", 213), ("new-holder", 214)].map(
         |(name, number)| {
             Host::new(
@@ -111,7 +107,9 @@ fn prefix_is_converted_and_rotated_without_force_beside_0_8() {
     first("the write is refused", put, |printed| printed.stderr.contains("new-holder encrypts"));
     succeeds(new_holder, "kv delete secret/probe");
     let status = || villein(old_voter, "status");
-    first("0.8 shows the warning", status, |printed| printed.stdout.contains("is not in encrypted_prefixes"));
+    first("the release shows the warning", status, |printed| {
+        printed.stdout.contains("is not in encrypted_prefixes")
+    });
     assert_eq!(old_voter.instances(), "");
     for host in [old_voter, new_other] {
         apply(host, &[], false);
@@ -131,13 +129,13 @@ fn prefix_is_converted_and_rotated_without_force_beside_0_8() {
 }
 
 #[test]
-fn rollback_to_0_8_keeps_what_this_build_has_written() {
-    let (Some(program), Some(site)) = (V0_8.binary(), release_0_8::site("rollback-0-8")) else { return };
-    site.write_and_roll_back(&program, release_0_8::assert_state_is_kept);
+fn rollback_keeps_what_this_build_has_written() {
+    let (Some(program), Some(site)) = (released_binary(), release_0_9::site("rollback")) else { return };
+    site.write_and_roll_back(&program, since_0_8::assert_state_is_kept);
 }
 
 /// Uses a store under a leader of each release. Of the voters that it returns, only the first still runs `program`.
-pub(crate) fn share_a_store(runtime: Runtime, program: &str, net: &str) -> [Host; 3] {
+fn share_a_store(runtime: Runtime, program: &str, net: &str) -> [Host; 3] {
     let [mut a, mut b, c] = [("a", 1), ("b", 2), ("c", 3)].map(|(name, number)| {
         Host::new(name, &runtime.here(&format!("{net}.{number}")), runtime, |_| json!({"lease_time": "2s"}))
     });
@@ -185,7 +183,7 @@ fn share_keys(prefix: &str, pair: [&Host; 2], other: &Host, program: &str) {
 }
 
 /// Each host writes a key, and all read it, with the commands of both releases.
-fn write_and_read(prefix: &str, hosts: [&Host; 3], program: &str) {
+pub(super) fn write_and_read(prefix: &str, hosts: [&Host; 3], program: &str) {
     for writer in hosts {
         let key = format!("{prefix}/{}", name(writer));
         for (client, value) in [(program, "first"), (Program::Villein.path(), "second")] {
