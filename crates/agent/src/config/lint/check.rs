@@ -214,9 +214,10 @@ fn mistake(text: &str, port: Option<u16>) -> Option<Mistake> {
 /// Whether a word is `HOST:PORT`, perhaps with a path, or a path on `localhost` or an address.
 fn lacks_scheme(word: &str) -> bool {
     let authority = word.split(['/', '?']).next().unwrap_or_default();
-    let has_port = split_port(authority).is_ok_and(|(host, port)| {
-        port.is_some_and(|port| port.parse::<u16>().is_ok())
-            && host.chars().all(|one| one.is_ascii_alphanumeric() || ".-:".contains(one))
+    // This is no address yet: the part before the port may also have a scheme, as in `tcp:localhost:22`.
+    let has_port = authority.rsplit_once(':').is_some_and(|(host, port)| {
+        port.parse::<u16>().is_ok()
+            && host.chars().all(|one| one.is_ascii_alphanumeric() || ".-:[]".contains(one))
     });
     has_port || word.contains('/') && (authority == "localhost" || authority.parse::<IpAddr>().is_ok())
 }
