@@ -116,6 +116,11 @@ impl Line {
                 (Some('\''), _) => word.text.push(character),
                 (_, '`') => return None,
                 (_, '$') if text[at + 1..].starts_with(['(', '{', '\'']) => return None,
+                // This is how `quoted` writes an apostrophe.
+                (None, '\\') if text[at + 1..].starts_with('\'') => {
+                    word.text.push('\'');
+                    characters.next();
+                }
                 (_, '\\') => {
                     word.is_expanded = true;
                     characters.next();
