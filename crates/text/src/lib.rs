@@ -3,6 +3,8 @@
 //! No agent checks whether they are UTF-8 (agent.md 20.6, rpc.md 2.1), so they are stored and forwarded as bytes. Only
 //! [`Display`](fmt::Display) converts them to readable text. This is a separate crate so that clients can share the
 //! type with nodes without depending on the whole node.
+//!
+//! The modules hold rules for text that people type, which several crates need.
 
 pub mod address;
 pub mod character;

@@ -55,8 +55,7 @@ fn chosen(value: &Value, query: Option<&str>, has_family: fn(&IpAddr) -> bool) -
     Ok(choose(value)?.map_or(false.into(), Value::from))
 }
 
-/// An address with the length of its prefix. The parser of `IpNet` would accept octets with leading zeros, which other
-/// programs read as octal.
+/// An address with the length of its prefix. Without a length, it is the network of that address alone.
 pub(super) fn network(text: &str) -> Option<IpNet> {
     match text.split_once('/') {
         Some((address, bits)) => IpNet::new(address.parse().ok()?, bits.parse().ok()?).ok(),
