@@ -174,7 +174,7 @@ impl StatusCollector {
     }
 
     /// The hosts that run each release, by the answers of the last round.
-    pub(crate) fn releases(&self, cx: &Cx<'_>) -> SortedMap<&str, Vec<Text>> {
+    pub(crate) fn releases(&self, cx: &Cx<'_>) -> Vec<(&str, Vec<Text>)> {
         gathered::releases(self.gathered.as_ref(), cx)
     }
 

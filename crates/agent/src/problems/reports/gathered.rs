@@ -24,8 +24,8 @@ pub(crate) struct Gathered {
     pub(crate) voters: Option<Box<Voters>>,
 }
 
-/// This host and those that have answered, by their releases.
-pub(crate) fn releases<'a>(gathered: Option<&'a Gathered>, cx: &Cx<'_>) -> SortedMap<&'a str, Vec<Text>> {
+/// This host and those that have answered, by their releases, the oldest first.
+pub(crate) fn releases<'a>(gathered: Option<&'a Gathered>, cx: &Cx<'_>) -> Vec<(&'a str, Vec<Text>)> {
     let mut releases: SortedMap<&str, Vec<Text>> =
         [(env!("CARGO_PKG_VERSION"), vec![cx.node.name().into()])].into();
     for (name, report) in gathered.into_iter().flat_map(|gathered| &gathered.reports) {
@@ -33,5 +33,24 @@ pub(crate) fn releases<'a>(gathered: Option<&'a Gathered>, cx: &Cx<'_>) -> Sorte
             releases.entry(&report.version).or_default().push(name.clone());
         }
     }
+
+    let mut releases = Vec::from_iter(releases);
+    releases.sort_by_key(|(version, _)| numbers(version));
     releases
+}
+
+/// The numbers of a version, by which 0.10 follows 0.9.
+fn numbers(version: &str) -> Vec<u32> {
+    version.split(['.', '-', '+']).map_while(|number| number.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_ordered_by_their_numbers() {
+        let versions = ["unknown", "0.8.0", "0.9.0", "0.9.2", "0.9.10", "0.10.0", "0.10.1-rc.1", "1.0.0"];
+        assert!(versions.map(numbers).is_sorted_by(|older, newer| older < newer));
+    }
 }
