@@ -26,7 +26,6 @@ lb:
           keep_last: true
           check: haproxy -c -f {}
           reload: systemctl try-reload-or-restart haproxy
-          # The role omits these two on a host whose release is older than 0.9.
           loaded: http://127.0.0.1:7390/
           probe_backends: true
       duties:

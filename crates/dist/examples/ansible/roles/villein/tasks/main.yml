@@ -24,6 +24,9 @@
   check_mode: false
   when: villein_is_installed
 
+- ansible.builtin.import_tasks: release.yml
+  when: villein_is_installed
+
 - name: Name the store, before the agent may create one
   ansible.builtin.include_tasks: store.yml
   when: villein_store_file is file
@@ -39,9 +42,8 @@
       retry_join: "{{ villein_join }}"
       bootstrap_expect: "{{ villein_bootstrap_expect }}"
     tls: "{{ villein_tls_settings if villein_has_tls else {} }}"
-    villein_wanted: "{{ villein_settings }}"
   ansible.builtin.copy:
-    content: "{{ required | combine(villein_supported) | combine(tls, list_merge='append') | to_nice_json }}"
+    content: "{{ required | combine(villein_settings) | combine(tls, list_merge='append') | to_nice_json }}"
     dest: /etc/villein/cluster.json
     mode: "0600"
     validate: villein validate /etc/villein/agent.json %s
@@ -57,11 +59,10 @@
 - name: Write this host's settings
   vars:
     signing: "{{ {} if villein_authorized_keys is none else villein_signing_settings }}"
-    # In one file, so that a host never has the prefix without its keys. Earlier releases do not know these settings.
+    # In one file, so that a host never has the prefix without its keys.
     encryption: "{{ villein_encryption_settings if villein_encrypted_prefixes or villein_kv_keys else {} }}"
-    villein_wanted: "{{ villein_reloadable }}"
   ansible.builtin.copy:
-    content: "{{ villein_supported | combine(signing, encryption, recursive=true) | to_nice_json }}"
+    content: "{{ villein_reloadable | combine(signing, encryption, recursive=true) | to_nice_json }}"
     dest: /etc/villein/host.json
     mode: "0600"
     validate: villein validate /etc/villein/agent.json /etc/villein/cluster.json %s

@@ -1,7 +1,7 @@
-# Applies changed files. An agent of 0.8 or later previews them, and refuses a change that would do harm.
+# Applies changed files. A running agent previews them, and refuses a change that would do harm.
 
-- name: Ask the running agent for its release
-  ansible.builtin.command: villein info -format=json
+- name: Check whether the agent runs
+  ansible.builtin.command: villein info
   register: villein_running
   changed_when: false
   failed_when: false
@@ -10,9 +10,7 @@
 # An agent that this run has restarted has read the files already, and may still wait for the other hosts.
 - name: Decide how to reload
   ansible.builtin.set_fact:
-    villein_can_preview: >-
-      {{ villein_running.rc == 0 and not ansible_check_mode and villein_restart is not defined
-         and (villein_running.stdout | from_json).runtime.version.split() | last is version('0.8', '>=') }}
+    villein_can_preview: "{{ villein_running.rc == 0 and not ansible_check_mode and villein_restart is not defined }}"
 
 - name: Reload without a preview
   ansible.builtin.systemd: {name: villein, state: reloaded}

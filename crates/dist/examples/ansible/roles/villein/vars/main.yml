@@ -24,14 +24,3 @@ villein_signing_settings:
 villein_encryption_settings:
   encrypted_prefixes: "{{ villein_encrypted_prefixes }}"
   kv_keys: "{{ villein_kv_keys }}"
-
-# The keys of "files" that the installed release would refuse. After an upgrade, the next run adds them.
-villein_unknown_file_keys: >-
-  {{ ['loaded', 'probe_backends']
-     if villein_version.stdout is defined and villein_version.stdout_lines[0].split() | last is version('0.9', '<') else [] }}
-
-# The settings villein_wanted without those keys.
-villein_supported: >-
-  {%- set entries = villein_wanted.files | default([]) | map('dict2items') -%}
-  {%- set entries = entries | map('rejectattr', 'key', 'in', villein_unknown_file_keys) | map('list') | map('items2dict') | list -%}
-  {{ villein_wanted | combine({'files': entries} if entries else {}) }}
