@@ -95,13 +95,13 @@ mod tests {
 
     #[test]
     fn campaign_goes_on_after_a_failure_and_keeps_each() {
-        let directory = std::env::temp_dir().join(format!("villein-campaign-{}", std::process::id()));
+        let parent = tempfile::tempdir().expect("the temporary directory can be made");
+        let directory = parent.path().join("campaign");
         assert_eq!(run_batches(Path::new("true"), batches("a").take(2), &directory), Ok(0));
         assert!(!directory.exists());
 
         let count = ROUND.len() + 1;
         assert_eq!(run_batches(Path::new("false"), batches("a").take(count), &directory), Ok(count as u32));
         assert_eq!(fs::read_dir(&directory).expect("it was created").count(), count);
-        fs::remove_dir_all(&directory).expect("it is ours");
     }
 }

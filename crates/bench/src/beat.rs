@@ -90,15 +90,15 @@ mod tests {
 
     #[test]
     fn intervals_round_trip() {
-        let path = std::env::temp_dir().join(format!("villein-beat-{}", std::process::id()));
-        let file = File::create(&path).expect("there is room for a file");
+        let file = tempfile::NamedTempFile::new().expect("there is room for a file");
         let written = [Interval { from: 1.5, until: 2.25 }, Interval { from: 7.0, until: 7.5 }];
         for (place, interval) in written.iter().enumerate() {
-            put(&file, (place * INTERVAL_BYTES) as u64, *interval).expect("it is open");
+            put(file.as_file(), (place * INTERVAL_BYTES) as u64, *interval).expect("it is open");
         }
-        let read = intervals(&path);
-        fs::remove_file(&path).expect("it is there");
-        assert_eq!(read, written);
+        let path = file.path().to_owned();
+        assert_eq!(intervals(&path), written);
+
+        file.close().expect("it is there");
         assert_eq!(intervals(&path), []);
     }
 }

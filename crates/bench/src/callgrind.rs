@@ -3,13 +3,13 @@
 //! Hardware counters would be faster, but most virtual machines have none.
 
 use crate::network::run;
-use std::path::PathBuf;
+use std::fs;
 use std::process::Command;
-use std::{env, fs};
+use tempfile::TempDir;
 
 /// The temporary files of one process under callgrind. They are removed when this is dropped.
 pub(crate) struct Callgrind {
-    directory: PathBuf,
+    directory: TempDir,
     /// Number of profiles so far, by which callgrind names its files.
     dumps: usize,
 }
@@ -23,8 +23,7 @@ pub(crate) struct Profile {
 
 impl Callgrind {
     pub(crate) fn new() -> Result<Callgrind, String> {
-        let directory = env::temp_dir().join(format!("villein-callgrind-{}", std::process::id()));
-        fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+        let directory = TempDir::with_prefix("villein-callgrind-").map_err(|error| error.to_string())?;
         Ok(Callgrind { directory, dumps: 0 })
     }
 
@@ -33,7 +32,7 @@ impl Callgrind {
         let mut valgrind = Command::new("valgrind");
         valgrind
             .args(["--tool=callgrind", &self.pipes()])
-            .arg(format!("--callgrind-out-file={}/profile", self.directory.display()))
+            .arg(format!("--callgrind-out-file={}/profile", self.directory.path().display()))
             .arg(command.get_program())
             .args(command.get_args());
         valgrind
@@ -53,7 +52,7 @@ impl Callgrind {
     pub(crate) fn dump(&mut self) -> Result<Profile, String> {
         self.send("dump")?;
         self.dumps += 1;
-        let file = self.directory.join(format!("profile.{}", self.dumps));
+        let file = self.directory.path().join(format!("profile.{}", self.dumps));
         let text = fs::read_to_string(&file).map_err(|error| format!("read {}: {error}", file.display()))?;
         // A call that began before the period has a count of 0, and `callgrind_annotate` would take its cost for the caller's own.
         let text = text.replace("\ncalls=0 ", "\ncalls=1 ");
@@ -68,12 +67,6 @@ impl Callgrind {
 
     /// The option by which `vgdb` finds this process and no other.
     fn pipes(&self) -> String {
-        format!("--vgdb-prefix={}/vgdb", self.directory.display())
-    }
-}
-
-impl Drop for Callgrind {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.directory);
+        format!("--vgdb-prefix={}/vgdb", self.directory.path().display())
     }
 }

@@ -11,10 +11,11 @@ use crate::process::raise_file_limit;
 use crate::tls::Certificate;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{env, fs, io, thread};
+use std::{fs, io, thread};
+use tempfile::TempDir;
 
 /// Number of Consul's servers, which is also the number of its first client.
 pub(crate) const SERVERS: usize = 3;
@@ -62,7 +63,8 @@ pub(crate) struct Datacenter {
     pub(crate) agents: Vec<Agent>,
     /// Set if an agent also serves the API with TLS.
     pub(crate) certificate: Option<Certificate>,
-    directory: PathBuf,
+    /// It is dropped after the agents.
+    directory: TempDir,
 }
 
 impl Datacenter {
@@ -81,10 +83,10 @@ impl Datacenter {
     ) -> io::Result<Datacenter> {
         let _network = Network::new();
         raise_file_limit()?;
-        let directory = env::temp_dir().join(format!("villein-datacenter-{}", std::process::id()));
+        let directory = TempDir::with_prefix("villein-datacenter-")?;
         let mut datacenter = Datacenter { agents: Vec::new(), certificate: None, directory };
         for number in 0..size {
-            let directory = datacenter.directory.join(name(number));
+            let directory = datacenter.directory.path().join(name(number));
             let services = services.iter().filter(|service| service.agent == number);
             let mut config = if is_consul(program) {
                 consul_config(number, &directory, services.map(Service::definition).collect())
@@ -103,13 +105,6 @@ impl Datacenter {
         }
         (0..size).try_for_each(|number| wait_for(number, "/v1/catalog/nodes", size))?;
         Ok(datacenter)
-    }
-}
-
-impl Drop for Datacenter {
-    fn drop(&mut self) {
-        self.agents.clear();
-        let _ = fs::remove_dir_all(&self.directory);
     }
 }
 

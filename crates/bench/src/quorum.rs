@@ -11,10 +11,11 @@ use crate::process::descendants;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
-use std::{env, fs, io, thread};
+use std::{fs, io, thread};
+use tempfile::TempDir;
 
 const ETCD_PORT: u16 = 2379;
 const ETCD_PEER_PORT: u16 = 2380;
@@ -33,7 +34,8 @@ const ATTEMPT: Duration = Duration::from_millis(100);
 pub(crate) struct Quorum {
     program: Program,
     agents: Vec<Agent>,
-    directory: PathBuf,
+    /// It is dropped after the agents.
+    directory: TempDir,
 }
 
 impl Quorum {
@@ -45,10 +47,10 @@ impl Quorum {
     /// Starts so many agents, of which the first three vote. Only Villein may have more.
     pub(crate) fn among(program: &Program, agents: usize) -> io::Result<Quorum> {
         let _network = Network::new();
-        let directory = env::temp_dir().join(format!("villein-quorum-{}", std::process::id()));
+        let directory = TempDir::with_prefix("villein-quorum-")?;
         let mut quorum = Quorum { program: program.clone(), agents: Vec::new(), directory };
         for agent in 0..agents {
-            let command = command(program, agent, &quorum.directory.join(name(agent)))?;
+            let command = command(program, agent, &quorum.directory.path().join(name(agent)))?;
             quorum.agents.push(Agent::start(&command).map_err(io::Error::other)?);
         }
         if is_villein(program) {
@@ -143,8 +145,6 @@ impl Drop for Quorum {
         for voter in 0..self.agents.len() {
             let _ = self.signal(voter, Signal::SIGKILL);
         }
-        self.agents.clear();
-        let _ = fs::remove_dir_all(&self.directory);
     }
 }
 

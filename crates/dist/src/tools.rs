@@ -196,13 +196,10 @@ fn settle(path: &Path, epoch: Epoch) -> std::io::Result<()> {
 mod tests {
     use super::*;
 
-    fn dir(name: &str) -> PathBuf {
-        std::env::temp_dir().join(format!("villein-dist-{}-{name}", std::process::id()))
-    }
-
     #[test]
     fn tree_lists_and_normalizes_files() {
-        let tree = Tree::new(dir("tree")).expect("the directory is writable");
+        let dir = tempfile::tempdir().expect("the temporary directory can be made");
+        let tree = Tree::new(dir.path().join("tree")).expect("the directory is writable");
         for (name, mode) in [("b", 0o644), ("a/z", 0o755), ("a/b/c", 0o640)] {
             tree.put(name, name, mode).expect("the directory is writable");
         }
@@ -215,7 +212,6 @@ mod tests {
         }
         let again = Tree::new(tree.path().to_owned()).expect("the directory is writable");
         assert_eq!(again.files(), Ok(Vec::new()));
-        fs::remove_dir_all(again.path()).expect("it is ours");
     }
 
     #[test]

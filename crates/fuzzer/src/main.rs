@@ -306,20 +306,20 @@ mod tests {
 
     #[test]
     fn packed_corpus_changes_only_when_asked() {
-        let root = std::env::temp_dir().join(format!("villein-corpus-{}", std::process::id()));
-        let packed = Corpus::path(&root, "rpc");
+        let temporary = tempfile::tempdir().expect("the temporary directory can be made");
+        let root = temporary.path();
+        let packed = Corpus::path(root, "rpc");
         fs::create_dir_all(root.join("fuzz/corpus")).expect("the directory is writable");
         fs::write(&packed, "YQ==\n").expect("the directory is writable");
 
-        unpack(&root, "rpc").expect("the corpus is valid");
+        unpack(root, "rpc").expect("the corpus is valid");
         fs::write(root.join(WORKING_DIRS).join("rpc/found"), "b").expect("it was unpacked");
-        assert_eq!(collect(&root, "rpc", false), Ok(1));
+        assert_eq!(collect(root, "rpc", false), Ok(1));
         assert_eq!(fs::read_to_string(&packed).expect("it is there"), "YQ==\n");
 
         // A later run keeps what the first one has found.
-        unpack(&root, "rpc").expect("the corpus is valid");
-        assert_eq!(collect(&root, "rpc", true), Ok(1));
+        unpack(root, "rpc").expect("the corpus is valid");
+        assert_eq!(collect(root, "rpc", true), Ok(1));
         assert_eq!(fs::read_to_string(&packed).expect("it is there"), "YQ==\nYg==\n");
-        fs::remove_dir_all(&root).expect("the directory is ours");
     }
 }

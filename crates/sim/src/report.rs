@@ -193,22 +193,6 @@ fn write_whole(path: &Path, text: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{env, process};
-
-    /// Path of a directory that does not exist yet. The directory is removed at the end of the test.
-    struct TempDir(PathBuf);
-
-    impl TempDir {
-        fn new(name: &str) -> TempDir {
-            TempDir(env::temp_dir().join(format!("villein-sim-{name}-{}", process::id())))
-        }
-    }
-
-    impl Drop for TempDir {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
-    }
 
     /// Report with every kind of part, with `text` wherever a text is allowed.
     fn full_of(text: &str) -> Report {
@@ -247,10 +231,10 @@ mod tests {
 
     #[test]
     fn files_are_complete_and_reproducible() {
-        let dir = TempDir::new("save");
-        let page = full_of("word").save(&dir.0.join("new")).expect("it can be written");
+        let dir = tempfile::tempdir().expect("the temporary directory can be made");
+        let page = full_of("word").save(&dir.path().join("new")).expect("it can be written");
         assert_eq!(fs::read_to_string(&page).expect("the page is there"), full_of("word").html());
-        let mut names: Vec<_> = fs::read_dir(dir.0.join("new"))
+        let mut names: Vec<_> = fs::read_dir(dir.path().join("new"))
             .expect("the directory is there")
             .map(|entry| entry.expect("it can be read").file_name())
             .collect();
@@ -260,11 +244,11 @@ mod tests {
 
     #[test]
     fn write_failure_is_named_and_leaves_nothing() {
-        let dir = TempDir::new("refused");
-        let page = dir.0.join("name.html");
+        let dir = tempfile::tempdir().expect("the temporary directory can be made");
+        let page = dir.path().join("name.html");
         fs::create_dir_all(&page).expect("a directory can be made");
-        let refused = Report::new("name", "").save(&dir.0).expect_err("a folder is in the way");
+        let refused = Report::new("name", "").save(dir.path()).expect_err("a folder is in the way");
         assert!(refused.starts_with(&format!("write {}: ", page.display())), "{refused}");
-        assert_eq!(fs::read_dir(&dir.0).expect("the directory is there").count(), 1);
+        assert_eq!(fs::read_dir(dir.path()).expect("the directory is there").count(), 1);
     }
 }

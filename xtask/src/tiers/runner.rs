@@ -200,12 +200,11 @@ mod tests {
 
     #[test]
     fn exit_status_decides_the_result() {
-        let log = std::env::temp_dir().join(format!("villein-runner-{}", std::process::id()));
+        let log = tempfile::NamedTempFile::new().expect("the temporary file can be made");
         let results = ["true", "false"].map(|binary| {
             let test = Test { name: "ui::x", binary, package: "/" };
-            test.run(Phase::Shared, &log).expect("it starts").result
+            test.run(Phase::Shared, log.path()).expect("it starts").result
         });
-        fs::remove_file(log).expect("it was written");
         assert_eq!(results, [Ok(()), Err("ui::x: exit status: 1\n".to_owned())]);
     }
 }

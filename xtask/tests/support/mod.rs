@@ -1,19 +1,17 @@
 //! Runs steps of `cargo xtask release` in a temporary directory.
 
-use std::fs;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
+use tempfile::TempDir;
 
 /// A directory that stands for that of a release.
-pub(crate) struct Release(PathBuf);
+pub(crate) struct Release(TempDir);
 
 impl Release {
     pub(crate) fn new(name: &str) -> Release {
-        let dir =
-            Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("scratch {name}-{}", std::process::id()));
-        fs::create_dir_all(&dir).expect("the target directory can be written");
-        Release(dir)
+        let dir = TempDir::with_prefix_in(format!("scratch {name}-"), env!("CARGO_TARGET_TMPDIR"));
+        Release(dir.expect("the target directory can be written"))
     }
 
     pub(crate) fn shell(&self, script: &str) -> Output {
@@ -47,12 +45,6 @@ impl Release {
             let _ = std::io::stderr().write_all(format!("SKIPPED: {program} is absent\n").as_bytes());
         }
         is_present
-    }
-}
-
-impl Drop for Release {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 

@@ -9,10 +9,9 @@ use crate::process::{Memory, Usage};
 use serde_json::Value;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, UdpSocket};
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use std::{env, fs, thread};
+use std::{fs, thread};
 use villein_agent::internal::model::service::State;
 use villein_sim::containers::{self, Labels};
 
@@ -46,13 +45,8 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         figures.note("This binary has no catalog.");
         return Ok(());
     }
-    let (hosts, dir) =
-        (run.pick(1000, 20), env::temp_dir().join(format!("villein-catalog-{}", std::process::id())));
-    let with = |count, labels| {
-        let measured = measure(run, (hosts, count, labels), &dir).map_err(|error| error.to_string());
-        let _ = fs::remove_dir_all(&dir);
-        measured
-    };
+    let hosts = run.pick(1000, 20);
+    let with = |count, labels| measure(run, (hosts, count, labels)).map_err(|error| error.to_string());
     let without = with(0, Labels::Shared)?.stages;
     figures.put("without instances: resident memory", Unit::Bytes, without[1].0.resident);
     for (labels, title) in [(Labels::Shared, "shared tags"), (Labels::WithPort, "with a port label")] {
@@ -76,12 +70,9 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
 }
 
 /// Measures an agent among so many hosts with so many instances each.
-fn measure(
-    run: &Run<'_>,
-    (hosts, count, labels): (usize, usize, Labels),
-    dir: &Path,
-) -> io::Result<Measured> {
-    fs::create_dir_all(dir)?;
+fn measure(run: &Run<'_>, (hosts, count, labels): (usize, usize, Labels)) -> io::Result<Measured> {
+    let temporary = tempfile::TempDir::with_prefix("villein-catalog-")?;
+    let dir = temporary.path();
     let snapshot = format!("-snapshot={}", dir.join("snapshot").display());
     let flags = ["-http-addr={host}:7380", "-dns-addr={host}:8600", &snapshot];
     let mut cluster = Cluster::start(run.program, 1, &flags).map_err(io::Error::other)?;

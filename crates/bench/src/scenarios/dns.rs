@@ -10,7 +10,7 @@ use crate::process::Usage;
 use crate::resolver::Resolver;
 use std::net::IpAddr;
 use std::process::Command;
-use std::{env, fs, io};
+use std::{fs, io};
 
 const NAME: &str = "web.service.consul";
 
@@ -73,15 +73,13 @@ fn measure(run: &Run<'_>, server: &Agent, figures: &mut Figures) -> Result<(), S
 
 /// Runs `dnsperf`, and returns its report.
 fn dnsperf(seconds: u32) -> Result<String, String> {
-    let file = env::temp_dir().join(format!("villein-dnsperf-{}", std::process::id()));
+    let file = tempfile::NamedTempFile::new().map_err(|error| error.to_string())?.into_temp_path();
     // With a single line, `dnsperf` might rewind the file for every query.
     fs::write(&file, format!("{NAME} A\n").repeat(1000))
         .map_err(|error| format!("write {}: {error}", file.display()))?;
     let (flags, path) =
         (format!("-s {} -p {DNS_PORT} -q {OUTSTANDING} -l {seconds} -d", host(0)), file.to_string_lossy());
-    let report = network::run("dnsperf", &flags.split(' ').chain([&*path]).collect::<Vec<_>>(), "");
-    let _ = fs::remove_file(&file);
-    report
+    network::run("dnsperf", &flags.split(' ').chain([&*path]).collect::<Vec<_>>(), "")
 }
 
 /// Number of responses, if all are NOERROR and have the `size` of a verified one. `dnsperf` does not look at the records, but

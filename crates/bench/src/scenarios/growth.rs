@@ -12,7 +12,7 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::net::{TcpStream, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, Instant};
-use std::{env, fs, thread};
+use std::{fs, thread};
 use villein_rpc::Request;
 use villein_rpc::request::TagChange;
 
@@ -33,12 +33,10 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         figures.note("This binary has no generated files or web UI.");
         return Ok(());
     }
-    let dir = env::temp_dir().join(format!("villein-growth-{}", std::process::id()));
     run.pick(&[100, 1000, 5000][..], &[100]).iter().try_for_each(|members| {
-        let measured =
-            measure(run, *members, &dir, figures).map_err(|error| format!("{members} members: {error}"));
-        let _ = fs::remove_dir_all(&dir);
-        measured
+        let measured = tempfile::TempDir::with_prefix("villein-growth-")
+            .and_then(|dir| measure(run, *members, dir.path(), figures));
+        measured.map_err(|error| format!("{members} members: {error}"))
     })
 }
 

@@ -3,9 +3,9 @@
 use super::Run;
 use crate::cluster::Cluster;
 use crate::figures::{Figures, Target, Unit};
+use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{env, fs, process};
 use villein_rpc::request::UserEvent;
 use villein_rpc::{Record, Request};
 
@@ -18,11 +18,9 @@ const SLOW: u64 = 2;
 pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     let runs = run.pick(500, 50);
     figures.put("shells started per second by a plain loop", Unit::Count, shells(runs)?);
-    let trace = env::temp_dir().join(format!("villein-bench-{}", process::id()));
-    let counted = count(run, runs, &trace.display().to_string());
-    // The file does not exist if no handler ran.
-    let _ = fs::remove_file(&trace);
-    figures.put("handlers run per second", Unit::Count, counted?);
+    let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
+    let counted = count(run, runs, &dir.path().join("trace").display().to_string())?;
+    figures.put("handlers run per second", Unit::Count, counted);
     figures.target(Target::AtLeast(1.2));
     figures.put("stream delay caused by a slow handler", Unit::Seconds, wait(run)?);
     figures.target(Target::Within(0.1));

@@ -5,8 +5,8 @@ use crate::cluster::{Cluster, name};
 use crate::figures::{Figures, Target, Unit};
 use crate::process::Usage;
 use serde_json::json;
+use std::fs;
 use std::time::Duration;
-use std::{env, fs};
 use villein_rpc::Request;
 use villein_rpc::request::Lock;
 
@@ -20,14 +20,12 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
         figures.note("leases are not supported");
         return Ok(());
     }
-    let config = env::temp_dir().join(format!("villein-voters-{}.json", std::process::id()));
+    let config = tempfile::NamedTempFile::new().map_err(|error| error.to_string())?.into_temp_path();
     let voters = json!({"lease_voters": [name(0), name(1), name(2)]});
     fs::write(&config, voters.to_string()).map_err(|error| format!("{}: {error}", config.display()))?;
     let flag = format!("-config-file={}", config.display());
     let sizes = run.pick([10, 100], [4, 10]);
-    let costs: Result<Vec<f64>, String> = sizes.iter().map(|size| cost(run, *size, &flag)).collect();
-    let _ = fs::remove_file(config);
-    let costs = costs?;
+    let costs = sizes.iter().map(|size| cost(run, *size, &flag)).collect::<Result<Vec<f64>, String>>()?;
     for (size, cost) in sizes.iter().zip(&costs) {
         figures.put(format!("CPU time of a voter per minute, among {size}"), Unit::Seconds, *cost);
     }

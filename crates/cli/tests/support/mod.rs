@@ -18,7 +18,6 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use villein_rpc::Request;
@@ -88,24 +87,20 @@ impl From<Kind> for Program {
 }
 
 /// A directory that is removed when dropped.
-pub(crate) struct TempDir(PathBuf);
+pub(crate) struct TempDir(tempfile::TempDir);
 
 impl TempDir {
     pub(crate) fn new(name: &str) -> TempDir {
-        static MADE: AtomicUsize = AtomicUsize::new(0);
-        let number = MADE.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("villein-{name}-{}-{number}", std::process::id()));
-        let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).expect("the temporary directory can be made");
-        TempDir(path)
+        let made = tempfile::TempDir::with_prefix(format!("villein-{name}-"));
+        TempDir(made.expect("the temporary directory can be made"))
     }
 
     pub(crate) fn root(&self) -> &Path {
-        &self.0
+        self.0.path()
     }
 
     pub(crate) fn path(&self, file: &str) -> PathBuf {
-        self.0.join(file)
+        self.root().join(file)
     }
 
     /// What a handler wrote; empty before it ran.
@@ -119,12 +114,6 @@ impl TempDir {
         fs::write(&path, format!("#!/bin/sh\n{body}\n")).expect("the script can be written");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("it can be executable");
         path.display().to_string()
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 

@@ -6,8 +6,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
+use tempfile::TempDir;
 use villein_dist::{
-    AARCH64, Contents, Epoch, Platform, Tree, X86_64, archive, build_package, build_rpm, documents, output,
+    AARCH64, Contents, Epoch, Platform, X86_64, archive, build_package, build_rpm, documents, output,
     unmet_requirement,
 };
 
@@ -36,14 +37,9 @@ fn contents(platform: Platform) -> Contents {
     }
 }
 
-fn scratch(name: &str) -> Tree {
-    let dir = format!("villein-dist-{}-{name}", std::process::id());
-    Tree::new(env::temp_dir().join(dir)).expect("the directory is writable")
-}
-
 /// Packs twice, asserts that the results are equal, and returns the second.
-fn packed(name: &str, pack: impl Fn(&Path, &Path) -> Result<(), String>) -> (Tree, PathBuf) {
-    let scratch = scratch(name);
+fn packed(name: &str, pack: impl Fn(&Path, &Path) -> Result<(), String>) -> (TempDir, PathBuf) {
+    let scratch = tempfile::tempdir().expect("the temporary directory can be made");
     let files = ["first", "second"].map(|time| {
         let file = scratch.path().join(format!("{time}.packed"));
         // The directory's name is part of the archive, so it is the same both times.
@@ -109,7 +105,6 @@ fn archive_is_complete_and_reproducible() {
     follow_links(&scratch.path().join("second/content"));
     let is_settled = |line: &str| line.contains(" 0/0 ") && line.contains(" 2001-09-09 01:46:40 ");
     assert!(list.lines().all(is_settled), "{list}");
-    fs::remove_dir_all(scratch.path()).expect("it is ours");
 }
 
 #[test]
@@ -158,7 +153,6 @@ fn deb_is_complete_and_reproducible() {
     build_package(&contents(AARCH64), &scratch.path().join("arm64"), &file, epoch).expect("it can be packed");
     let architecture = output(Command::new("dpkg-deb").arg("--field").arg(&file).arg("Architecture"));
     assert_eq!(architecture.as_deref(), Ok("arm64\n"));
-    fs::remove_dir_all(scratch.path()).expect("it is ours");
 }
 
 #[test]
@@ -166,7 +160,7 @@ fn rpm_is_complete_and_reproducible() {
     if !are_installed(&["rpmbuild", "gzip"]) {
         return;
     }
-    let (scratch, file) =
+    let (_scratch, file) =
         packed("rpm", |dir, file| build_rpm(&contents(AARCH64), dir, file, Epoch(1_000_000_000)));
     let format =
         "--queryformat=%{NVRA}\n[%{FILEMODES:perms} %{FILEUSERNAME} %{FILEFLAGS:fflags} %{FILENAMES}\n]";
@@ -181,7 +175,6 @@ fn rpm_is_complete_and_reproducible() {
     ] {
         assert!(list.lines().any(|line| line == wanted), "{wanted}: {list}");
     }
-    fs::remove_dir_all(scratch.path()).expect("it is ours");
 }
 
 #[test]

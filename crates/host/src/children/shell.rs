@@ -212,12 +212,13 @@ mod tests {
         use std::os::unix::fs::{PermissionsExt, symlink};
 
         let dir = TempDir::new();
-        fs::set_permissions(&dir.0, fs::Permissions::from_mode(0o777)).expect("it is ours");
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777)).expect("it is ours");
         let other = dir.with("other", "text");
         let trace = Trace { path: dir.at("trace"), proves_end: true };
         symlink(&other, &trace.path).expect("a link can be made");
 
-        let script = spawn(&format!("cd {}; mv trace moved; ln -s other trace; exit 7", dir.0.display()));
+        let script =
+            spawn(&format!("cd {}; mv trace moved; ln -s other trace; exit 7", dir.path().display()));
         let waited = Waited::default();
         let (pid, _ends) = start_with(&script, &waited, &[], Some(&trace)).expect("it starts");
         assert_eq!(waited.reap(pid).expect("its status is there").exit_status(), Some(7));

@@ -146,7 +146,7 @@ mod tests {
     fn config_files_work_as_vectors() {
         let dir = TempDir::new();
         let paths = [dir.with("a.json", "{}"), dir.with("b.json", "null")];
-        let mut listed = config_files(&dir.0).expect("it is readable");
+        let mut listed = config_files(dir.path()).expect("it is readable");
         assert!(paths.iter().eq(&listed));
         assert_eq!(listed.pop().as_ref(), Some(&paths[1]));
         assert_eq!(Vec::<PathBuf>::from(listed), paths[..1]);

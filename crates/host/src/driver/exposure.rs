@@ -140,7 +140,7 @@ mod tests {
         let outer = TempDir::new();
         fs::create_dir(outer.at("etc")).expect("it can be made");
         let file = outer.with("etc/key.json", r#"{"kv_keys": [{"key": "MDEyMzQ1Njc4OWFiY2RlZg=="}]}"#);
-        for (path, mode) in [(&outer.0, 0o755), (&outer.at("etc"), directory_mode), (&file, file_mode)] {
+        for (path, mode) in [(outer.path(), 0o755), (&outer.at("etc"), directory_mode), (&file, file_mode)] {
             fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("it is ours");
         }
 

@@ -461,7 +461,7 @@ mod tests {
         assert_eq!(next(&mut inbox), Arrival::Saved { id: SaveId(1), result: Ok(()) });
         let why = format!("open {}: no such file or directory", bad.display());
         assert_eq!(next(&mut inbox), Arrival::Saved { id: SaveId(2), result: Err(why.clone()) });
-        assert_eq!(outlets.read_config(std::slice::from_ref(&dir.0)), None);
+        assert_eq!(outlets.read_config(&[dir.path().to_owned()]), None);
         assert_eq!(outlets.read_config(std::slice::from_ref(&bad)), None);
         let file = ConfigFile { path: path.display().to_string(), bytes: b"{}".to_vec() };
         assert_eq!(next(&mut inbox), Arrival::ConfigRead(Ok(vec![file])));

@@ -110,8 +110,8 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     fn listed(dir: &TempDir) -> (Vec<String>, Vec<String>) {
-        let Listing { files, passed_over } = Listing::of(&dir.0).expect("it can be read");
-        let base = dir.0.display().to_string();
+        let Listing { files, passed_over } = Listing::of(dir.path()).expect("it can be read");
+        let base = dir.path().display().to_string();
         let short = |text: String| text.replace(&format!("{base}/"), "").replace(&base, "DIR");
         let files = files.iter().map(|path| short(path.display().to_string())).collect();
         (files, passed_over.into_iter().map(short).collect())

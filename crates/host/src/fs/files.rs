@@ -172,23 +172,21 @@ pub(crate) mod tests {
     use nix::unistd::{Uid, setfsuid};
     use std::fs::Permissions;
     use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
-    use std::sync::atomic::{AtomicU32, Ordering};
-    use std::{env, process};
 
     /// Directory for a single test, removed at the end.
-    pub(crate) struct TempDir(pub(crate) PathBuf);
+    pub(crate) struct TempDir(tempfile::TempDir);
 
     impl TempDir {
         pub(crate) fn new() -> TempDir {
-            static COUNT: AtomicU32 = AtomicU32::new(0);
-            let number = COUNT.fetch_add(1, Ordering::Relaxed);
-            let path = env::temp_dir().join(format!("villein-host-{}-{number}", process::id()));
-            fs::create_dir(&path).expect("there is no such directory yet");
-            TempDir(path)
+            TempDir(tempfile::tempdir().expect("the temporary directory can be made"))
+        }
+
+        pub(crate) fn path(&self) -> &Path {
+            self.0.path()
         }
 
         pub(crate) fn at(&self, name: &str) -> PathBuf {
-            self.0.join(name)
+            self.path().join(name)
         }
 
         pub(crate) fn with(&self, name: &str, bytes: impl AsRef<[u8]>) -> PathBuf {
@@ -198,17 +196,11 @@ pub(crate) mod tests {
         }
 
         pub(crate) fn names(&self) -> Vec<String> {
-            let entries = fs::read_dir(&self.0).expect("it is a directory");
+            let entries = fs::read_dir(self.path()).expect("it is a directory");
             let names = entries.map(|entry| entry.expect("it can be read").file_name());
             let mut names: Vec<String> = names.map(|name| name.to_string_lossy().into_owned()).collect();
             names.sort();
             names
-        }
-    }
-
-    impl Drop for TempDir {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
         }
     }
 
@@ -234,7 +226,7 @@ pub(crate) mod tests {
         symlink("/dev/null", dir.at("d/masked.json")).expect("a link can be made");
         let paths = [single.clone(), dir.at("d/./"), dir.at("d/a.json")];
         let files = read_config(&paths).expect("all can be read").files;
-        let base = dir.0.display();
+        let base = dir.path().display();
         let shown: Vec<_> = files.iter().map(|file| file.path.replace(&format!("{base}/"), "")).collect();
         let sorted = ["d/.hidden.json", "d/B.json", "d/a.json", "d/b.json", "d/link.json", "d/é.json"];
         assert_eq!(shown[0], "single");
@@ -255,7 +247,7 @@ pub(crate) mod tests {
             (absent.clone(), &absent, "no such file or directory"),
             (below.clone(), &below, "not a directory"),
             (dir.at("loop"), &dir.at("loop"), "too many levels of symbolic links"),
-            (dir.0.clone(), &dir.at("x.json"), "no such file or directory"),
+            (dir.path().to_owned(), &dir.at("x.json"), "no such file or directory"),
         ];
         for (path, shown, why) in cases {
             let shown = shown.display();
@@ -264,7 +256,7 @@ pub(crate) mod tests {
         let words = "Error reading '': open : no such file or directory";
         assert_eq!(read_config(&[PathBuf::new()]), Err(words.to_owned()));
         assert_eq!(read(&absent), Ok(None));
-        assert_eq!(read(&dir.0), Err(format!("read {}: is a directory", dir.0.display())));
+        assert_eq!(read(dir.path()), Err(format!("read {}: is a directory", dir.path().display())));
     }
 
     #[test]
@@ -344,7 +336,7 @@ pub(crate) mod tests {
     #[test]
     fn protected_file_is_unchanged() {
         let dir = TempDir::new();
-        chmod(&dir.0, 0o777);
+        chmod(dir.path(), 0o777);
         let path = dir.with("keys.json", "old");
         chmod(&path, 0o400);
         let (root, other) = (Uid::from_raw(0), Uid::from_raw(65534));

@@ -137,33 +137,34 @@ mod tests {
     #[test]
     fn staged_copies_without_a_commit_leave_no_trace() {
         let (originals, copies) = directories();
-        let before = contents(&copies.0);
+        let before = contents(copies.path());
 
-        let staged = StagedCopies::stage(&originals.0, &copies.0).expect("it can be written");
+        let staged = StagedCopies::stage(originals.path(), copies.path()).expect("it can be written");
         assert_eq!(contents(&copies.at(STAGED)), [("a.json".to_owned(), "new".to_owned())]);
         assert!(
-            StagedCopies::stage(&originals.0, &copies.0).is_err_and(|why| why.starts_with("Another reload"))
+            StagedCopies::stage(originals.path(), copies.path())
+                .is_err_and(|why| why.starts_with("Another reload"))
         );
 
         drop(staged);
-        assert_eq!(contents(&copies.0), before);
+        assert_eq!(contents(copies.path()), before);
     }
 
     #[test]
     fn commit_replaces_all_copies() {
         let (originals, copies) = directories();
-        StagedCopies::stage(&originals.0, &copies.0)
+        StagedCopies::stage(originals.path(), copies.path())
             .expect("it can be written")
             .commit()
             .expect("it can be renamed");
-        assert_eq!(contents(&copies.0), [("a.json".to_owned(), "new".to_owned())]);
+        assert_eq!(contents(copies.path()), [("a.json".to_owned(), "new".to_owned())]);
     }
 
     #[test]
     fn link_in_place_of_the_staging_directory_is_not_followed() {
         let ((originals, copies), elsewhere) = (directories(), TempDir::new());
-        std::os::unix::fs::symlink(&elsewhere.0, copies.at(STAGED)).expect("it can be written");
-        assert!(StagedCopies::stage(&originals.0, &copies.0).is_err());
-        assert_eq!(contents(&elsewhere.0), []);
+        std::os::unix::fs::symlink(elsewhere.path(), copies.at(STAGED)).expect("it can be written");
+        assert!(StagedCopies::stage(originals.path(), copies.path()).is_err());
+        assert_eq!(contents(elsewhere.path()), []);
     }
 }

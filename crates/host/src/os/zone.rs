@@ -43,7 +43,8 @@ mod tests {
 
     #[test]
     fn zone_is_rule_or_file() {
-        let TempDir(dir) = &TempDir::new();
+        let temporary = TempDir::new();
+        let dir = temporary.path();
         for (name, rule) in [
             ("Europe/Berlin", "CET-1CEST,M3.5.0,M10.5.0/3"),
             ("America/New_York", "EST5EDT,M3.2.0,M11.1.0"),

@@ -122,8 +122,8 @@ mod tests {
 
     #[test]
     fn bad_shebang_is_reported() {
-        let dir = env::temp_dir().join(format!("villein-scripts-{}", std::process::id()));
-        fs::create_dir(&dir).expect("there is no such directory yet");
+        let temporary = tempfile::tempdir().expect("the temporary directory can be made");
+        let dir = temporary.path();
         let cases = [
             ("#!/bin/sh\n", None),
             ("#!/bin/sh\r\n", Some("its first line ends with a carriage return")),
@@ -140,6 +140,5 @@ mod tests {
             assert_eq!(problem.is_some(), expected.is_some(), "{problem:?}");
             assert!(problem.unwrap_or_default().starts_with(&expected.unwrap_or_default()), "{text}");
         }
-        fs::remove_dir_all(&dir).expect("the directory is ours");
     }
 }

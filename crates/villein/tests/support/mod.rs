@@ -6,8 +6,9 @@ use futures_lite::future;
 use smol::Timer;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{env, fs, process, thread};
+use tempfile::TempDir;
 use villein::{Builder, Cluster, Error};
 
 /// How long anything may take that is expected to happen, even on a loaded machine.
@@ -51,22 +52,18 @@ pub(crate) async fn address(cluster: &Cluster) -> Result<SocketAddr, Error> {
 }
 
 /// The path of a directory that does not exist yet, and is removed after the test.
-pub(crate) struct Directory(PathBuf);
+pub(crate) struct Directory {
+    path: PathBuf,
+    _parent: TempDir,
+}
 
 impl Directory {
     pub(crate) fn new(name: &str) -> Directory {
-        let path = env::temp_dir().join(format!("villein-library-{name}-{}", process::id()));
-        let _ = fs::remove_dir_all(&path);
-        Directory(path)
+        let parent = tempfile::tempdir().expect("the temporary directory can be made");
+        Directory { path: parent.path().join(name), _parent: parent }
     }
 
     pub(crate) fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        &self.path
     }
 }

@@ -254,12 +254,11 @@ mod tests {
 
     #[test]
     fn locked_project_is_given_up() {
-        let dir = env::temp_dir().join(format!("villein-locked-project-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).expect("it can be made");
-        let other = File::open(&dir).expect("it exists");
+        let temporary = tempfile::tempdir().expect("the temporary directory can be made");
+        let dir = temporary.path();
+        let other = File::open(dir).expect("it exists");
         other.lock().expect("it is free");
-        let locked = lock(&dir, Duration::from_millis(1));
-        std::fs::remove_dir_all(&dir).expect("it is ours");
+        let locked = lock(dir, Duration::from_millis(1));
         let Err(Failure::Message(text)) = locked else { panic!("the project is locked") };
         assert!(String::from_utf8_lossy(&text).contains("is still locked by another process"));
     }

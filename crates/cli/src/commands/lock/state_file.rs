@@ -337,11 +337,11 @@ mod tests {
 
     #[test]
     fn stop_runs_only_if_the_job_may_be_running() {
-        let directory = std::env::temp_dir().join(format!("villein-traces-{}", std::process::id()));
-        fs::create_dir_all(&directory).expect("it can be made");
+        let temporary = tempfile::tempdir().expect("the temporary directory can be made");
+        let directory = temporary.path();
         // Nobody has said yet that nothing runs, an earlier guard has ended in order, and another one was killed.
         for (may_run, ends) in [(true, true), (false, false), (true, true), (false, true)] {
-            let (state_file, mut inbox) = state_file(&directory);
+            let (state_file, mut inbox) = state_file(directory);
             state_file.clear();
             assert_eq!(next(&mut inbox), may_run);
             state_file.prepare(&Held { number: 7, ..Held::default() });
@@ -352,6 +352,5 @@ mod tests {
             state_file.finish(Duration::from_mins(1));
         }
         assert!(files(&directory.join("web1"), ".", "").is_empty(), "nobody needs the file any more");
-        fs::remove_dir_all(directory).expect("it is ours");
     }
 }

@@ -167,11 +167,10 @@ fn client_streams_events_queries_and_logs() {
 
 #[test]
 fn client_authenticates_with_token() {
-    let dir = std::env::temp_dir().join(format!("villein-rpc-{}.json", std::process::id()));
-    std::fs::write(&dir, r#"{"rpc_auth": "sekret"}"#).expect("a configuration file");
-    let serf = Serf::start(3, &[&format!("-config-file={}", dir.display())]);
-    std::fs::remove_file(&dir).expect("it is there");
-    let Some(serf) = serf else { return };
+    let dir = crate::support::TempDir::new("rpc-token");
+    let file = dir.path("serf.json");
+    std::fs::write(&file, r#"{"rpc_auth": "sekret"}"#).expect("a configuration file");
+    let Some(serf) = Serf::start(3, &[&format!("-config-file={}", file.display())]) else { return };
 
     assert_eq!(serf.client(Some(b"sekret")).members().expect("members").len(), 1);
     let addr = format!("{}:7373", serf.ip);

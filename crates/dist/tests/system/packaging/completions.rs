@@ -1,9 +1,9 @@
 //! The completion scripts in real shells. A stand-in for the binary records its arguments, and prints names.
 
 use super::are_installed;
+use std::env;
 use std::path::Path;
 use std::process::Command;
-use std::{env, fs};
 use villein_dist::{Tree, completions, output};
 
 /// The real binary would not print the second name. It shows that no script evaluates what it reads.
@@ -30,8 +30,9 @@ fn assert_offers_names(shell: &str, arguments: &[&str]) {
     if !are_installed(&[shell]) {
         return;
     }
-    let dir = env::temp_dir().join(format!("villein-dist-{}-{shell}", std::process::id()));
-    let tree = Tree::new(dir.clone()).expect("the directory is writable");
+    let temporary = tempfile::tempdir().expect("the temporary directory can be made");
+    let dir = temporary.path();
+    let tree = Tree::new(dir.to_owned()).expect("the directory is writable");
     tree.put("bin/villein", STAND_IN, 0o755).expect("the directory is writable");
     for (name, text) in completions(&villein_cli::args::program()).expect("the patches match") {
         tree.put(name, text, 0o644).expect("the directory is writable");
@@ -54,7 +55,6 @@ fn assert_offers_names(shell: &str, arguments: &[&str]) {
     let shown = complete(shell, arguments, "villein status -rpc-addr=dead ", &dir);
     assert!(!shown.contains("web1") && !shown.contains("villein.fish"), "{shell}: {shown}");
     assert!(!dir.join("evaluated").exists(), "{shell}");
-    fs::remove_dir_all(dir).expect("it is ours");
 }
 
 fn complete(shell: &str, arguments: &[&str], line: &str, dir: &Path) -> String {

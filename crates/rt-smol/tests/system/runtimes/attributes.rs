@@ -3,9 +3,9 @@
 use crate::skip;
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use rustix::io::Errno;
+use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::{env, fs, process};
 use villein_host::internal::fs::files::{exchange, save};
 
 const ACL: &str = "system.posix_acl_access";
@@ -30,12 +30,11 @@ fn set(path: &Path, name: &str, value: &[u8]) -> Result<(), Errno> {
 
 #[test]
 fn replaced_file_keeps_exactly_its_xattrs() {
-    let dir = env::temp_dir().join(format!("villein-xattrs-{}", process::id()));
-    fs::create_dir_all(&dir).expect("the directory can be made");
+    let temporary = tempfile::tempdir().expect("the temporary directory can be made");
+    let dir = temporary.path();
     let [marked, plain] = ["marked", "plain"].map(|name| dir.join(name));
     fs::write(&marked, "old").and_then(|()| fs::write(&plain, "old")).expect("the directory can be written");
     if let Err(why) = set(&marked, ACL, &acl()).and_then(|()| set(&marked, "user.note", b"mine")) {
-        fs::remove_dir_all(&dir).expect("the test has made it");
         return skip(&format!("{} has no extended attributes: {why}", dir.display()));
     }
     assert_eq!(exchange(&marked, Some(b"old"), b"new", 0o644), Ok(None));
@@ -46,5 +45,4 @@ fn replaced_file_keeps_exactly_its_xattrs() {
     set(&dir, "system.posix_acl_default", &acl()).expect("there are ACLs");
     assert_eq!(save(&plain, b"new"), Ok(()));
     assert_eq!(get(&plain, ACL), Err(Errno::NODATA));
-    fs::remove_dir_all(&dir).expect("the test has made it");
 }
