@@ -9,7 +9,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::slice;
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_rpc::internal::{AnyRequest, ask};
 use villein_rpc::request::{Handshake, VERSION};
 use villein_rpc::response::{FromReply, Stats};
 use villein_rpc::{Record, Request, Response, Session, Text};
@@ -120,14 +119,6 @@ impl Lines {
         let seq = self.send(line, request)?;
         let command = || String::from_utf8_lossy(request.command()).into_owned();
         self.answer(line, seq).map_err(|error| format!("agent {line}, request {}: {error}", command()))
-    }
-
-    /// Does the same for a request that [`Request`] lacks.
-    pub(crate) fn call_any(&mut self, line: usize, request: &AnyRequest) -> Result<Vec<u8>, String> {
-        let (state, mut bytes) = (&mut self.all[line], Vec::new());
-        let seq = ask(&mut state.session, request, &mut bytes);
-        state.socket.write_all(&bytes).map_err(|error| format!("write to agent {line}: {error}"))?;
-        self.answer(line, seq).map_err(|error| format!("agent {line}, request {request:?}: {error}"))
     }
 
     /// Number of members that an agent counts as alive.

@@ -7,18 +7,18 @@
 //! Invariant: after any error but [`RpcError::Refused`] the position in the stream is unknown, so the connection is
 //! shut down and every later call returns [`RpcError::Closed`].
 
-pub(crate) mod patience;
+mod patience;
 mod work;
 
 use crate::dial::{self, ConnectError};
-use crate::framing::Objects;
+use crate::internal::{ChangeVoters, MoveDuty, Moved, VotersChanged};
 use crate::request::{
-    Auth, Command, CoordinateOf, Doctor, Ended, Exec, ForceLeave, Handshake, Join, Key, Lock, MemberFilter,
-    Monitor, Query, Request, Respond, StatusOf, Stop, Stream, TagChange, UserEvent, VERSION, Why,
+    Auth, CoordinateOf, Doctor, Ended, Exec, ForceLeave, Handshake, Join, Key, Lock, MemberFilter, Monitor,
+    Query, Request, Respond, StatusOf, Stop, Stream, TagChange, UserEvent, VERSION, Why,
 };
 use crate::response::{
-    Account, Duties, Finding, FromReply, Joined, KeyReport, LeaseRecord, Listing, Located, Member,
-    QueryAnswer, QueryRecord, Record, Stats, Status,
+    Account, Duties, Finding, FromReply, Joined, KeyReport, Listing, Located, Member, QueryAnswer,
+    QueryRecord, Record, Stats, Status,
 };
 use crate::session::{Response, Session};
 use crate::system::os_words;
@@ -97,8 +97,6 @@ pub struct Client {
     subscriptions: BTreeSet<u64>,
     /// Records that arrived while the client waited for something else.
     records: VecDeque<(u64, Record)>,
-    /// Follow-up to the [`Taken`](LeaseRecord::Taken) that was returned last. It is the next record.
-    follow_up: Option<(u64, Record)>,
     closed: bool,
 }
 
@@ -129,10 +127,9 @@ impl Client {
             record_timeout: None,
             subscriptions: BTreeSet::new(),
             records: VecDeque::new(),
-            follow_up: None,
             closed: false,
         };
-        client.call_with_timeout::<()>(&Request::Handshake(Handshake { version: VERSION }))?;
+        client.call::<()>(&Request::Handshake(Handshake { version: VERSION }))?;
         if let Some(token) = auth {
             client.authenticate(token)?;
         }
@@ -140,17 +137,12 @@ impl Client {
     }
 
     pub(crate) fn authenticate(&mut self, token: &[u8]) -> Result<(), RpcError> {
-        self.call_with_timeout(&Request::Auth(Auth { auth_key: Text::from(token) }))
+        self.call(&Request::Auth(Auth { auth_key: Text::from(token) }))
     }
 
     /// Converts the client into its socket and session, for a caller that must never block.
     pub fn into_session(self) -> (TcpStream, Session) {
         (self.socket, self.session)
-    }
-
-    /// The same without a session: the connection, what has arrived and was not read, and the number of the last request.
-    pub fn into_parts(self) -> (TcpStream, Objects, u64) {
-        (self.socket, self.session.objects, self.session.seq)
     }
 
     /// Sets the time limit for answers that an agent gives at once; `None` waits for ever. The default is 30 s.
@@ -165,32 +157,32 @@ impl Client {
 
     /// All members, including those that left or failed and are not forgotten yet.
     pub fn members(&mut self) -> Result<Vec<Member>, RpcError> {
-        self.call_with_timeout(&Request::Members)
+        self.call(&Request::Members)
     }
 
     /// Members that match the filter, and whether the agent can know all members.
     pub fn members_filtered(&mut self, filter: MemberFilter) -> Result<Listing, RpcError> {
-        self.call_with_timeout(&Request::MembersFiltered(filter))
+        self.call(&Request::MembersFiltered(filter))
     }
 
     /// Makes the agent contact other agents. Returns how many of them answered.
     pub fn join(&mut self, join: Join) -> Result<i32, RpcError> {
-        self.call(&Request::Join(join), None).map(|joined: Joined| joined.num)
+        self.call_within(&Request::Join(join), None).map(|joined: Joined| joined.num)
     }
 
     /// Makes the agent leave and exit.
     pub fn leave(&mut self) -> Result<(), RpcError> {
-        self.call(&Request::Leave, None)
+        self.call_within(&Request::Leave, None)
     }
 
     /// Declares a failed member gone.
     pub fn force_leave(&mut self, force_leave: ForceLeave) -> Result<(), RpcError> {
-        self.call(&Request::ForceLeave(force_leave), None)
+        self.call_within(&Request::ForceLeave(force_leave), None)
     }
 
     /// Sends a user event. If the agent has too many events in progress, it answers when there is room for this one.
     pub fn event(&mut self, event: UserEvent) -> Result<(), RpcError> {
-        self.call(&Request::Event(event), None)
+        self.call_within(&Request::Event(event), None)
     }
 
     /// Sends a query to the cluster. Answers arrive until the time of the query is over.
@@ -207,82 +199,91 @@ impl Client {
 
     /// Stops a command on another host. Its remaining records still arrive.
     pub fn end_exec(&mut self, exec: u64) -> Result<(), RpcError> {
-        self.call_with_timeout(&Request::Stop(Stop { stop: exec }))
+        self.call(&Request::Stop(Stop { stop: exec }))
     }
 
     /// Requests a lease. Returns the `Seq` of the records about it.
-    ///
-    /// Each [`Taken`](LeaseRecord::Taken) is followed by `Waiting` or `Refused` with the same reason, for
-    /// programs that know only those. The follow-up is dropped if the caller acts on `Taken` first, by requesting a lease
-    /// or by giving this one back. A [`Session`] returns `Taken` alone.
     pub fn lock(&mut self, lock: Lock) -> Result<u64, RpcError> {
-        // A caller that retries must not mistake the old refusal for the answer to this request.
-        self.follow_up = None;
         self.subscribe(&Request::Lock(lock))
     }
 
     /// Releases a lease whose work has stopped, or cancels the request for it.
     pub fn give_back(&mut self, lease: u64) -> Result<(), RpcError> {
-        self.follow_up.take_if(|(seq, _)| *seq == lease);
-        self.call_with_timeout(&Request::Stop(Stop { stop: lease }))
+        self.call(&Request::Stop(Stop { stop: lease }))
     }
 
     /// Confirms that all work under leases of this name has stopped on the agent's host.
     pub fn ended(&mut self, name: Text) -> Result<(), RpcError> {
-        self.call_with_timeout(&Request::Ended(Ended { name }))
+        self.call(&Request::Ended(Ended { name }))
     }
 
     /// The leases, as the voters report them.
     pub fn duties(&mut self) -> Result<Duties, RpcError> {
-        self.call_with_timeout(&Request::Duties)
+        self.call(&Request::Duties)
+    }
+
+    /// Moves a duty, and waits until the agent reports the outcome.
+    pub fn move_duty(&mut self, request: MoveDuty) -> Result<Moved, RpcError> {
+        self.call_within(&Request::MoveDuty(request), None)
+    }
+
+    /// Changes the voters, and waits until the agent reports the outcome.
+    pub fn change_voters(&mut self, request: ChangeVoters) -> Result<VotersChanged, RpcError> {
+        self.call_within(&Request::ChangeVoters(request), None)
     }
 
     /// Answers a query that arrived on a stream.
     pub fn respond(&mut self, respond: Respond) -> Result<(), RpcError> {
-        self.call_with_timeout(&Request::Respond(respond))
+        self.call(&Request::Respond(respond))
     }
 
     /// Runs the agent's diagnostics, which takes a few seconds.
     pub fn doctor(&mut self, nodes: Vec<Text>) -> Result<Vec<Finding>, RpcError> {
-        self.call_with_timeout(&Request::Doctor(Doctor { nodes }))
+        self.call(&Request::Doctor(Doctor { nodes }))
     }
 
     /// A member's failure history, collected from several agents.
     pub fn why(&mut self, node: Text) -> Result<Account, RpcError> {
-        self.call_with_timeout(&Request::Why(Why { node }))
+        self.call(&Request::Why(Why { node }))
     }
 
     /// Members that suspect many others, and those that failed or are suspected by many.
     pub fn standouts(&mut self) -> Result<Vec<Finding>, RpcError> {
-        self.call_with_timeout(&Request::Why(Why::default()))
+        self.call(&Request::Why(Why::default()))
     }
 
     /// Health of the member with this name, or of the cluster if the name is empty.
     pub fn status(&mut self, node: Text) -> Result<Status, RpcError> {
-        self.call_with_timeout(&Request::Status(StatusOf { node, gone: false }))
+        self.call(&Request::Status(StatusOf { node, gone: false }))
     }
 
     /// The members that have failed or left, each with the seconds since then.
     pub fn gone(&mut self) -> Result<BTreeMap<Text, u64>, RpcError> {
-        let status: Status =
-            self.call_with_timeout(&Request::Status(StatusOf { gone: true, ..StatusOf::default() }))?;
+        let status: Status = self.call(&Request::Status(StatusOf { gone: true, ..StatusOf::default() }))?;
         let gone = status.lists.into_iter().flat_map(|list| list.items);
         Ok(gone.map(|item| (item.name, status.time.abs_diff(item.at))).collect())
     }
 
+    /// Names of the members that have left, but may only be rebooting or restarting.
+    pub fn returning(&mut self) -> Result<Vec<Text>, RpcError> {
+        let status: Status = self.call(&Request::Status(StatusOf { gone: true, ..StatusOf::default() }))?;
+        let lists = status.lists.into_iter().filter(|list| list.title == "Returning");
+        Ok(lists.flat_map(|list| list.items).map(|item| item.name).collect())
+    }
+
     /// The agent's statistics.
     pub fn stats(&mut self) -> Result<Stats, RpcError> {
-        self.call_with_timeout(&Request::Stats)
+        self.call(&Request::Stats)
     }
 
     /// Changes the agent's tags.
     pub fn tags(&mut self, change: TagChange) -> Result<(), RpcError> {
-        self.call_with_timeout(&Request::Tags(change))
+        self.call(&Request::Tags(change))
     }
 
     /// The coordinate of a member.
     pub fn get_coordinate(&mut self, node: impl Into<Text>) -> Result<Located, RpcError> {
-        self.call_with_timeout(&Request::GetCoordinate(CoordinateOf { node: node.into() }))
+        self.call(&Request::GetCoordinate(CoordinateOf { node: node.into() }))
     }
 
     /// Adds an encryption key, in base64, on all members.
@@ -317,25 +318,23 @@ impl Client {
 
     /// Ends a subscription. Records that are still on their way are dropped (rpc.md 5.6).
     pub fn stop(&mut self, subscription: u64) -> Result<(), RpcError> {
-        self.call_with_timeout::<()>(&Request::Stop(Stop { stop: subscription }))?;
+        self.call::<()>(&Request::Stop(Stop { stop: subscription }))?;
         self.forget(subscription);
         Ok(())
     }
 
     /// Waits for the next record of any subscription. Returns it with the `Seq` of the subscription.
     pub fn next_record(&mut self) -> Result<(u64, Record), RpcError> {
-        let (seq, record) = match self.follow_up.take().or_else(|| self.records.pop_front()) {
-            Some(record) => record,
-            None => self.guarded(|client| client.await_record(|_| true))?,
-        };
-        self.follow_up = follow_up(&record).map(|record| (seq, record));
-        Ok((seq, record))
+        match self.records.pop_front() {
+            Some(record) => Ok(record),
+            None => self.guarded(|client| client.await_record(|_| true)),
+        }
     }
 
     /// Waits until [`next_record`](Client::next_record) has something to read, at most for this time. Returns whether it
     /// has.
     pub fn wait(&mut self, limit: Duration) -> Result<bool, RpcError> {
-        if self.follow_up.is_some() || !self.records.is_empty() || self.session.objects.buffered() > 0 {
+        if !self.records.is_empty() || self.session.objects.buffered() > 0 {
             return Ok(true);
         }
         self.guarded(|client| {
@@ -350,14 +349,20 @@ impl Client {
         })
     }
 
-    /// Runs a command that is answered at once.
-    pub(crate) fn call_with_timeout<T: FromReply>(&mut self, request: &impl Command) -> Result<T, RpcError> {
-        self.call(request, self.reply_timeout)
+    /// Sends a request whose reply has no body, and waits for as long as that takes.
+    pub fn perform(&mut self, request: &Request) -> Result<(), RpcError> {
+        self.call_within(request, None)
     }
 
-    pub(crate) fn call<T: FromReply>(
+    /// Sends a request, and decodes the reply's body within the reply timeout. An agent that does not know the request
+    /// refuses it and closes the connection.
+    pub fn call<T: FromReply>(&mut self, request: &Request) -> Result<T, RpcError> {
+        self.call_within(request, self.reply_timeout)
+    }
+
+    pub(crate) fn call_within<T: FromReply>(
         &mut self,
-        request: &impl Command,
+        request: &Request,
         limit: Option<Duration>,
     ) -> Result<T, RpcError> {
         self.guarded(|client| match client.exchange(request, limit)? {
@@ -385,15 +390,15 @@ impl Client {
         })
     }
 
-    pub(crate) fn subscribe(&mut self, request: &impl Command) -> Result<u64, RpcError> {
-        self.call_with_timeout::<()>(request)?;
+    /// Sends a request that records follow, and returns their `Seq`.
+    pub fn subscribe(&mut self, request: &Request) -> Result<u64, RpcError> {
+        self.call::<()>(request)?;
         self.subscriptions.insert(self.session.seq);
         Ok(self.session.seq)
     }
 
     fn forget(&mut self, subscription: u64) {
         self.subscriptions.remove(&subscription);
-        self.follow_up.take_if(|(seq, _)| *seq == subscription);
         self.records.retain(|(seq, _)| *seq != subscription);
     }
 
@@ -417,9 +422,9 @@ impl Client {
     }
 
     /// Sends a request, reads until its answer, and returns the error text. Records before it are kept.
-    fn exchange(&mut self, request: &impl Command, limit: Option<Duration>) -> Result<Text, RpcError> {
+    fn exchange(&mut self, request: &Request, limit: Option<Duration>) -> Result<Text, RpcError> {
         let (wait, mut bytes) = (Wait::from_now(limit), Vec::new());
-        self.session.send(request, &mut bytes);
+        self.session.ask(request, &mut bytes);
         self.socket.write_all(&bytes).map_err(|error| self.io_error(error, Some(WRITE_TIMEOUT)))?;
         self.await_answer_patiently(wait)
     }
@@ -507,15 +512,6 @@ impl Client {
             _ => RpcError::Io(error),
         }
     }
-}
-
-/// The record that release 0.2.0 returned in place of `record`, if that was a different one.
-///
-/// Programs for 0.2.0 and 0.3.0 request a lease with the same call, so the client cannot tell them apart and returns both.
-fn follow_up(record: &Record) -> Option<Record> {
-    let Record::Lease(LeaseRecord::Taken { waits, why }) = record else { return None };
-    let why = why.clone();
-    Some(Record::Lease(if *waits { LeaseRecord::Waiting(why) } else { LeaseRecord::Refused(why) }))
 }
 
 /// Answers to a query, as they arrive.

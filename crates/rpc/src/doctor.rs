@@ -5,6 +5,9 @@ use crate::response::{DecodeError, FromReply};
 use crate::table::records;
 use crate::text::Text;
 
+/// In the reply to `audit`, the code for a host that could not be examined, or only in part.
+pub const NOT_EXAMINED: &str = "not-examined";
+
 records! {
     derive(Debug, Eq);
 
@@ -18,6 +21,8 @@ records! {
         pub what: Text = "What",
         /// The remedy; may be empty.
         pub remedy: Text = "Remedy",
+        /// Its stable code. Only the replies to `doctor` and `audit` have one.
+        pub code: Text = "Code" unless "",
     }
 }
 

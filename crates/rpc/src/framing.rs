@@ -8,7 +8,7 @@
 //! Invariant: every byte is scanned once, and a declared length never reserves memory.
 
 use crate::decode;
-use crate::request::{Command, Request, RequestHeader};
+use crate::request::{Request, RequestHeader};
 use rmp::Marker;
 use std::fmt;
 use std::ops::Range;
@@ -97,10 +97,6 @@ impl Decoder {
     /// A command without a body is complete after its header. So is an unknown command, which is returned as
     /// [`Request::Unknown`]. Bodies are always read, even of requests that will be refused (rpc.md 4.2).
     pub fn next_request(&mut self) -> Result<Option<(RequestHeader, Request)>, FrameError> {
-        self.decode()
-    }
-
-    pub(crate) fn decode<R: Command>(&mut self) -> Result<Option<(RequestHeader, R)>, FrameError> {
         if let Some(failed) = &self.failed {
             return Err(failed.clone());
         }
@@ -111,7 +107,8 @@ impl Decoder {
         request
     }
 
-    pub(crate) fn allocated(&self) -> usize {
+    /// Bytes that it has allocated for its input.
+    pub fn allocated(&self) -> usize {
         self.objects.buffer.capacity()
     }
 
@@ -126,7 +123,7 @@ impl Decoder {
         }
     }
 
-    fn advance<R: Command>(&mut self) -> Result<Option<(RequestHeader, R)>, FrameError> {
+    fn advance(&mut self) -> Result<Option<(RequestHeader, Request)>, FrameError> {
         loop {
             let part = if self.header.is_some() { Part::Body } else { Part::Header };
             let Some(object) = self.objects.next_object().map_err(|violation| failure(part, violation))?
@@ -137,7 +134,7 @@ impl Decoder {
                 Some(header) => (header, Some(object)),
                 None => (decode::record(object).map_err(|error| failure(part, error))?, None),
             };
-            match R::decode(&header.command, body).map_err(|error| failure(part, error))? {
+            match Request::decode(&header.command, body).map_err(|error| failure(part, error))? {
                 Some(request) => return Ok(Some((header, request))),
                 None => self.header = Some(header),
             }

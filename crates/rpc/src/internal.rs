@@ -1,31 +1,21 @@
 //! What the other crates of this workspace use. It is outside the compatibility promise, and may change in any release.
-//!
-//! [`Request`](crate::Request) and [`Reply`] are frozen. A new request is a row under `extensions` in `request.rs`, and a
-//! new reply is a row of `replies!` below. Their bodies are declared here, with `records!`.
 
 pub mod config;
 mod expel;
 pub mod kv;
 pub mod listener;
 pub mod outline;
-pub mod problems;
 pub mod reload;
 #[cfg(target_os = "linux")]
 pub mod sockets;
 
 pub use self::expel::{Expel, Expelled};
-pub use crate::client::patience::patient;
-use crate::client::{Client, RpcError};
-use crate::framing::{Decoder, FrameError};
-pub use crate::request::any::AnyRequest;
-use crate::request::{Heed, RequestHeader, StatusOf};
-use crate::response::{Duties, Duty, Finding, FromReply, Member, Reply, Stats, Status, Trace, VoterState};
-use crate::session::Session;
+use crate::request::Heed;
+use crate::response::{Member, Stats};
 use crate::table::records;
 use crate::text::Text;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::time::Duration;
 
 /// Refusal of an agent that has no voters. Released clients compare the text.
 pub const NO_VOTERS: &str =
@@ -64,69 +54,6 @@ pub mod state {
     pub const NAME_TAKEN: &str = "name-taken";
 }
 
-/// Does what [`Session::ask`] does, for any request.
-pub fn ask(session: &mut Session, request: &AnyRequest, out: &mut Vec<u8>) -> u64 {
-    session.send(request, out)
-}
-
-/// Declares the reply bodies that were added after release 0.3.0: `Variant(Body),`.
-macro_rules! replies {
-    ($($(#[doc = $doc:literal])+ $name:ident($body:ty),)*) => {
-        /// Any body of a reply.
-        #[derive(Clone, Debug, PartialEq)]
-        pub enum AnyReply {
-            /// A body of the released interface.
-            Released(Reply),
-            $($(#[doc = $doc])+ $name($body),)*
-        }
-
-        impl AnyReply {
-            /// Appends the body.
-            pub fn encode(&self, out: &mut Vec<u8>) {
-                match self {
-                    AnyReply::Released(body) => body.encode(out),
-                    $(AnyReply::$name(body) => crate::encode::Put::put(body, out),)*
-                }
-            }
-        }
-    };
-}
-
-replies! {
-    /// Reply to `instances`.
-    Instances(Instances),
-    /// Reply to `move-duty`.
-    Moved(Moved),
-    /// Reply to `voters`.
-    Voters(Voters),
-    /// Reply to `change-voters`.
-    VotersChanged(VotersChanged),
-    /// Reply to `token`.
-    Token(Token),
-    /// Reply to `config`.
-    Config(config::Configuration),
-    /// Reply to `reload`.
-    Reload(reload::ReloadReport),
-    /// Interim reply to `reload`.
-    ReloadProgress(reload::Progress),
-    /// Reply to `kv`.
-    Kv(kv::KvReply),
-    /// Reply to `state`.
-    State(AgentState),
-    /// Reply to `margin`.
-    Margin(Margin),
-    /// Reply to `expel`.
-    Expelled(Expelled),
-    /// Reply to `duties` if one of them needs no quorum, has addresses, or is a lock.
-    DutyList(DutyList),
-    /// Reply to `why` about a service, or a duty that has addresses.
-    FullAccount(FullAccount),
-    /// Reply to `status`.
-    Status(problems::Status),
-    /// Reply to `doctor`.
-    Findings(Vec<problems::Finding>),
-}
-
 records! {
     derive(Eq);
 
@@ -145,48 +72,6 @@ impl fmt::Debug for Token {
 
 records! {
     derive(Debug, Eq);
-
-    /// [`Duties`], with fields that released clients ignore.
-    pub struct DutyList {
-        /// See [`Duties::leases`].
-        pub leases: Vec<Duty> = "Leases",
-        /// See [`Duties::voters`].
-        pub voters: Vec<VoterState> = "Voters",
-        /// Names of the duties that have `"quorum": false`. Their holders have the number 0.
-        pub without_quorum: Vec<Text> = "WithoutQuorum",
-        /// The floating addresses. A duty has several entries if its hosts disagree.
-        pub addresses: Vec<DutyAddresses> = "Addresses",
-        /// Names of the leases that are locks, and not duties.
-        pub locks: Vec<Text> = "Locks",
-    }
-
-    /// The floating addresses that some hosts have configured for a duty.
-    pub struct DutyAddresses {
-        /// Name of the duty.
-        pub duty: Text = "Duty",
-        /// The hosts that have exactly these addresses. Agents before 0.7 do not announce theirs.
-        pub hosts: Vec<Text> = "Hosts",
-        /// The IP addresses, sorted and without prefix lengths.
-        pub ips: Vec<Text> = "IPs",
-    }
-
-    /// [`Account`](crate::response::Account), with fields that released clients ignore.
-    pub struct FullAccount {
-        /// Number of failures or unplanned moves in the last day.
-        pub failures: u64 = "Failures",
-        /// Name of the member or duty.
-        pub node: Text = "Node",
-        /// Status of the member, or `duty`.
-        pub status: Text = "Status",
-        /// The history, in chronological order.
-        pub traces: Vec<Trace> = "Traces",
-        /// The floating addresses of the duty with this name.
-        pub addresses: Vec<DutyAddresses> = "Addresses",
-        /// Whether a service has this name, or has had it in the last day. Agents before 0.7 do not say.
-        pub is_service: bool = "IsService",
-        /// The latest changes of that service and its hosts, in chronological order.
-        pub service_changes: Vec<Trace> = "ServiceChanges",
-    }
 
     /// Body of `state`, and of its reply.
     pub struct AgentState {
@@ -529,59 +414,6 @@ impl From<Heed> for AwaitDrain {
     }
 }
 
-/// Sends any request whose reply has no body, and waits for as long as that takes.
-pub fn perform_any(client: &mut Client, request: &AnyRequest) -> Result<(), RpcError> {
-    client.call(request, None)
-}
-
-/// Sends any request that records follow, and returns their `Seq`.
-pub fn subscribe(client: &mut Client, request: &AnyRequest) -> Result<u64, RpcError> {
-    client.subscribe(request)
-}
-
-/// Does what [`Client::duties`] does, with all fields of the reply.
-pub fn duties(client: &mut Client) -> Result<DutyList, RpcError> {
-    client.call_with_timeout(&AnyRequest::Duties)
-}
-
-/// Moves a duty, and waits until the agent reports the outcome. Agents before release 0.5 refuse, and close the connection.
-pub fn move_duty(client: &mut Client, request: MoveDuty) -> Result<Moved, RpcError> {
-    client.call(&AnyRequest::MoveDuty(request), None)
-}
-
-/// Changes the voters, and waits until the agent reports the outcome.
-pub fn change_voters(client: &mut Client, request: ChangeVoters) -> Result<VotersChanged, RpcError> {
-    client.call(&AnyRequest::ChangeVoters(request), None)
-}
-
-impl From<Duties> for DutyList {
-    fn from(Duties { leases, voters }: Duties) -> DutyList {
-        DutyList { leases, voters, ..DutyList::default() }
-    }
-}
-
-impl From<Reply> for AnyReply {
-    fn from(body: Reply) -> AnyReply {
-        AnyReply::Released(body)
-    }
-}
-
-/// Bytes that a decoder has allocated for its input.
-pub fn allocated(decoder: &Decoder) -> usize {
-    decoder.allocated()
-}
-
-/// Like [`Decoder::next_request`], but also decodes the requests that it returns as unknown.
-pub fn next_request(decoder: &mut Decoder) -> Result<Option<(RequestHeader, AnyRequest)>, FrameError> {
-    decoder.decode()
-}
-
-/// Sends any request, and decodes the reply's body within the client's reply timeout. An agent that does not know the
-/// request refuses it and closes the connection.
-pub fn call<T: FromReply>(client: &mut Client, request: &AnyRequest) -> Result<T, RpcError> {
-    client.call_with_timeout(request)
-}
-
 /// Whether the agent with these statistics knows the requests that were added in release 0.4. An older one, or one of Serf,
 /// closes the connection at any of them.
 pub fn has_extensions(stats: &Stats) -> bool {
@@ -597,47 +429,4 @@ pub fn is_at_least(stats: &Stats, release: [u32; 2]) -> bool {
         .filter_map(|version| version.strip_prefix("villein "))
         .flat_map(|rest| rest.split('.'));
     numbers.map_while(|number| number.parse::<u32>().ok()).ge(release)
-}
-
-/// Does what [`Client::heed`] does, with an agent of release 0.4 or later. Findings with the weight `note` name readers that
-/// the drain has not waited for any longer. See [`unasked`] for the others that are no failure.
-pub fn await_drain(client: &mut Client, request: Heed) -> Result<Vec<Finding>, RpcError> {
-    let more = Duration::from_nanos(request.timeout);
-    client.call(
-        &AnyRequest::AwaitDrain(request.into()),
-        client.reply_timeout.map(|limit| limit.saturating_add(more)),
-    )
-}
-
-/// Names of the members that have left, but may only be rebooting or restarting. Agents of 0.3.0 name none; older ones
-/// close the connection.
-pub fn returning(client: &mut Client) -> Result<Vec<Text>, RpcError> {
-    let status: Status = call(client, &AnyRequest::Status(StatusOf { gone: true, ..StatusOf::default() }))?;
-    let lists = status.lists.into_iter().filter(|list| list.title == "Returning");
-    Ok(lists.flat_map(|list| list.items).map(|item| item.name).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::request::{Request, Why};
-
-    #[test]
-    fn both_request_types_have_one_encoding() {
-        let why = Why { node: "a".into() };
-        for (old, request) in [
-            (Request::Members, AnyRequest::Members),
-            (Request::Why(why.clone()), AnyRequest::Why(why)),
-            (Request::Unknown("x".into()), AnyRequest::Unknown("x".into())),
-        ] {
-            let (mut released, mut any) = (Vec::new(), Vec::new());
-            old.encode(7, &mut released);
-            request.encode(7, &mut any);
-            assert_eq!(any, released);
-            let mut decoder = Decoder::new();
-            decoder.push(&released);
-            let (header, decoded) = next_request(&mut decoder).expect("it is valid").expect("it is complete");
-            assert_eq!((header.seq, decoded), (7, request));
-        }
-    }
 }

@@ -12,7 +12,6 @@ pub enum LeaseRecord {
     /// The lease is not available yet, for this reason.
     Waiting(Text),
     /// The lease is not available because another host holds it or is next in line.
-    /// [`Client`](crate::Client) follows it with `Waiting` or `Refused`: see [`Client::lock`](crate::Client::lock).
     Taken {
         /// Whether the lease is still wanted. If not, the agent sends nothing more.
         waits: bool,
@@ -26,8 +25,7 @@ pub enum LeaseRecord {
     End(Text),
     /// The lease was refused, for this reason. This is the last record.
     Refused(Text),
-    /// The client must stop its work, release the lease and exit, for this reason. Earlier releases read this as
-    /// [`End`](LeaseRecord::End).
+    /// The client must stop its work, release the lease and exit, for this reason.
     Quit(Text),
     /// An operator confirms that the work which the client could not stop has stopped.
     Ended,
@@ -54,7 +52,7 @@ records! {
         pub ballot: u64 = "Ballot",
         /// The voters that have granted it.
         pub voters: Vec<Voter> = "Voters",
-        /// `/proc/sys/kernel/random/boot_id` on the agent's host; empty for earlier releases, which omit the following fields.
+        /// `/proc/sys/kernel/random/boot_id` on the agent's host.
         pub boot: Text = "Boot",
         /// Time of the agent's `CLOCK_BOOTTIME` when it sent this.
         pub clock: u64 = "Clock",
@@ -95,8 +93,7 @@ records! {
     }
 
     /// Body of `lock-state`: a guard reports its state. Records about the guard rather than a lease carry the `Seq` of
-    /// the last such request. Agents of release 0.2.0 close the connection, so send it only to an agent that has
-    /// reported its `Boot` or has started the guard.
+    /// the last such request.
     pub struct LockState {
         /// Name of the lease.
         pub name: Text = "Name",
@@ -122,6 +119,22 @@ records! {
         pub leases: Vec<Duty> = "Leases",
         /// The voters.
         pub voters: Vec<VoterState> = "Voters",
+        /// Names of the duties that have `"quorum": false`. Their holders have the number 0.
+        pub without_quorum: Vec<Text> = "WithoutQuorum" if has_details,
+        /// The floating addresses. A duty has several entries if its hosts disagree.
+        pub addresses: Vec<DutyAddresses> = "Addresses" if has_details,
+        /// Names of the leases that are locks, and not duties.
+        pub locks: Vec<Text> = "Locks" if has_details,
+    }
+
+    /// The floating addresses that some hosts have configured for a duty.
+    pub struct DutyAddresses {
+        /// Name of the duty.
+        pub duty: Text = "Duty",
+        /// The hosts that have exactly these addresses.
+        pub hosts: Vec<Text> = "Hosts",
+        /// The IP addresses, sorted and without prefix lengths.
+        pub ips: Vec<Text> = "IPs",
     }
 
     /// A lease.
@@ -164,6 +177,13 @@ records! {
         pub why: Text = "Why",
         /// Whether it votes.
         pub votes: bool = "Votes",
+    }
+}
+
+impl Duties {
+    /// Whether the reply has its three optional fields, which are sent together.
+    fn has_details(&self) -> bool {
+        !(self.without_quorum.is_empty() && self.addresses.is_empty() && self.locks.is_empty())
     }
 }
 
@@ -313,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn lease_messages_of_0_2_0_decode() {
+    fn missing_fields_of_lease_messages_have_defaults() {
         let mut bytes = Vec::new();
         record!(&mut bytes, { "Farewell" => Vec::<Parting>::new(), "Lease" => "held", "Number" => 3u64, "Stop" => 4u64, "Until" => 5u64 });
         let held = Held { number: 3, stop: 4, until: 5, ..Held::default() };
@@ -343,6 +363,7 @@ mod tests {
         let duties = Duties {
             leases: vec![lease("vip", &[holder]), lease("backup", &[])],
             voters: vec![VoterState { node: "web1".into(), why: "".into(), votes: true }],
+            ..Duties::default()
         };
         let mut bytes = Vec::new();
         Reply::Duties(duties.clone()).encode(&mut bytes);

@@ -28,7 +28,6 @@ pub mod session;
 #[doc(hidden)]
 pub mod system;
 
-mod compat;
 mod decode;
 mod dial;
 mod doctor;

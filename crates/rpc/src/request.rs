@@ -28,35 +28,20 @@ pub(crate) enum ReplyShape {
     BodyWithError,
 }
 
-/// Wire format of [`Request`] and of its successor.
-pub(crate) trait Command: Sized {
-    /// Appends the header and, for commands that have one, the body.
-    fn put(&self, seq: u64, out: &mut Vec<u8>);
-
-    /// What follows the header of the answer.
-    fn reply_shape(&self) -> ReplyShape;
-
-    /// Decodes a request; `None` if the command has a body and there is none yet. An unknown command is complete, because
-    /// nothing says whether a body follows.
-    fn decode(command: &Text, body: Option<&[u8]>) -> Result<Option<Self>, DecodeError>;
-}
-
-/// Declares an enum of commands: `Variant(Body) = "name" => form of the answer`.
-macro_rules! request_enum {
-    ($(#[$about:meta])* $enum:ident:
-     $($(#[doc = $doc:literal])+ $name:ident $(($body:ty))? = $command:literal => $shape:ident,)+) => {
-        $(#[$about])*
+/// Declares [`Request`]: `Variant(Body) = "name" => form of the answer`.
+macro_rules! requests {
+    ($($(#[doc = $doc:literal])+ $name:ident $(($body:ty))? = $command:literal => $shape:ident,)+) => {
+        /// Request of a client.
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub enum $enum {
+        pub enum Request {
             $($(#[doc = $doc])+ $name $(($body))?,)+
             /// A command that does not exist, with its name. The agent refuses it with `Unsupported command` and closes
             /// the connection.
             Unknown(Text),
         }
 
-        impl $enum {
+        impl Request {
             /// The names of all commands.
-            #[doc(hidden)]
             pub const COMMANDS: &[&str] = &[$($command),+];
 
             /// Name of the command in the protocol.
@@ -74,21 +59,18 @@ macro_rules! request_enum {
                     <$body>::put(body, out);
                 })?)+
             }
-        }
 
-        impl Command for $enum {
-            fn put(&self, seq: u64, out: &mut Vec<u8>) {
-                self.encode(seq, out);
-            }
-
-            fn reply_shape(&self) -> ReplyShape {
+            /// What follows the header of the answer.
+            pub(crate) fn reply_shape(&self) -> ReplyShape {
                 match self {
                     $(Self::$name { .. } => ReplyShape::$shape,)+
                     Self::Unknown(_) => ReplyShape::Header,
                 }
             }
 
-            fn decode(command: &Text, body: Option<&[u8]>) -> Result<Option<Self>, DecodeError> {
+            /// Decodes a request; `None` if the command has a body and there is none yet. An unknown command is complete,
+            /// because nothing says whether a body follows.
+            pub(crate) fn decode(command: &Text, body: Option<&[u8]>) -> Result<Option<Self>, DecodeError> {
                 Ok(Some(match str::from_utf8(command) {
                     $(Ok($command) => Self::$name $((match body {
                         Some(body) => decode::record::<$body>(body)?,
@@ -101,151 +83,127 @@ macro_rules! request_enum {
     };
 }
 
-/// Declares the frozen [`Request`] from the `released` rows, and its successor from all rows.
-macro_rules! requests {
-    (released { $($released:tt)+ } extensions { $($extensions:tt)* }) => {
-        request_enum! {
-            /// Request of a client.
-            Request: $($released)+
-        }
-
-        pub(crate) mod any {
-            use super::*;
-
-            request_enum! {
-                /// Any request of a client, including those that were added after release 0.3.0.
-                AnyRequest: $($released)+ $($extensions)*
-            }
-        }
-    };
-}
-
 requests! {
-    released {
-        /// `handshake`: the first request of a connection.
-        Handshake(Handshake) = "handshake" => Header,
-        /// `auth`: the token, if the agent requires one.
-        Auth(Auth) = "auth" => Header,
-        /// `event`: send a user event.
-        Event(UserEvent) = "event" => Header,
-        /// `members`: all members.
-        Members = "members" => Body,
-        /// `members-filtered`: the members that match.
-        MembersFiltered(MemberFilter) = "members-filtered" => BodyWithError,
-        /// `join`: contact other agents.
-        Join(Join) = "join" => BodyWithError,
-        /// `force-leave`: declare a failed member gone.
-        ForceLeave(ForceLeave) = "force-leave" => Header,
-        /// `leave`: leave the cluster and exit.
-        Leave = "leave" => Header,
-        /// `tags`: change the agent's own tags.
-        Tags(TagChange) = "tags" => Header,
-        /// `drain`: drain the agent's host, or end its drain. Not supported by Serf.
-        Drain(Drain) = "drain" => Header,
-        /// `drain-service`: the same for one service. Older agents would ignore a new field of `drain` and drain the whole host.
-        DrainService(DrainService) = "drain-service" => Header,
-        /// `heed`: wait until all members have applied the host's drain state. Not supported by Serf.
-        Heed(Heed) = "heed" => Body,
-        /// `retire`: drain the host until its next boot, because it is shutting down. Not supported by Serf.
-        Retire = "retire" => Header,
-        /// `exec`: run a command on another host. Not supported by Serf.
-        Exec(Exec) = "exec" => Header,
-        /// `doctor`: run diagnostics. Not supported by Serf.
-        Doctor(Doctor) = "doctor" => Body,
-        /// `lock`: acquire a lease. Not supported by Serf.
-        Lock(Lock) = "lock" => Header,
-        /// `lock-state`: report a guard's state. Not supported by Serf.
-        LockState(LockState) = "lock-state" => Header,
-        /// `ended`: confirm that the work under a lease has stopped. Not supported by Serf.
-        Ended(Ended) = "ended" => Header,
-        /// `duties`: list the leases. Not supported by Serf.
-        Duties = "duties" => Body,
-        /// `why`: explain why a member was marked as failed. Not supported by Serf.
-        Why(Why) = "why" => Body,
-        /// `status`: report cluster health. Not supported by Serf.
-        Status(StatusOf) = "status" => Body,
-        /// `stream`: subscribe to events.
-        Stream(Stream) = "stream" => Header,
-        /// `monitor`: subscribe to log lines.
-        Monitor(Monitor) = "monitor" => Header,
-        /// `stop`: end a subscription.
-        Stop(Stop) = "stop" => Header,
-        /// `install-key`: add an encryption key on all members.
-        InstallKey(Key) = "install-key" => BodyWithError,
-        /// `use-key`: change the primary key on all members.
-        UseKey(Key) = "use-key" => BodyWithError,
-        /// `remove-key`: remove a key on all members.
-        RemoveKey(Key) = "remove-key" => BodyWithError,
-        /// `list-keys`: list the installed keys with the number of members that have each.
-        ListKeys = "list-keys" => BodyWithError,
-        /// `query`: send a query to the cluster.
-        Query(Query) = "query" => Header,
-        /// `respond`: answer a query that arrived on a stream.
-        Respond(Respond) = "respond" => Header,
-        /// `stats`: the agent's statistics.
-        Stats = "stats" => Body,
-        /// `get-coordinate`: the network coordinate of a member.
-        GetCoordinate(CoordinateOf) = "get-coordinate" => Body,
-    }
-    // New commands go here. Their bodies belong in `crate::internal`.
-    extensions {
-        /// `instances`: all members, and the instances that their tags do not carry.
-        Instances(crate::internal::InstancesOf) = "instances" => Body,
-        /// `register`: add or replace an instance on the agent's host.
-        Register(crate::internal::Register) = "register" => Header,
-        /// `deregister`: remove such an instance.
-        Deregister(crate::internal::Deregister) = "deregister" => Header,
-        /// `await-drain`: like `heed`, but the reply also has notes, which are no failure.
-        AwaitDrain(crate::internal::AwaitDrain) = "await-drain" => Body,
-        /// `guard-status`: the guard of a duty reports its status. The agent's orders follow as lines, like those of `monitor`.
-        GuardReport(crate::internal::GuardReport) = "guard-status" => Header,
-        /// `watch`: subscribe to all that a program follows, at once and without gaps.
-        Watch = "watch" => Header,
-        /// `resolve`: the instances of services, wherever they travel, with the state that decides about traffic.
-        Resolve(crate::internal::InstancesOf) = "resolve" => Body,
-        /// `move-duty`: hand a duty to a standby, and wait until that host leads.
-        MoveDuty(crate::internal::MoveDuty) = "move-duty" => Body,
-        /// `dismiss`: declare that a service has vanished on purpose.
-        Dismiss(crate::internal::Dismiss) = "dismiss" => Header,
-        /// `voters`: the voters, and the progress of their change.
-        Voters = "voters" => Body,
-        /// `change-voters`: create the store, choose its voters, or recover its quorum.
-        ChangeVoters(crate::internal::ChangeVoters) = "change-voters" => Body,
-        /// `kv`: read or write keys. Later requests do not wait for its reply.
-        Kv(crate::internal::kv::KvRequest) = "kv" => Body,
-        /// `state`: whether the agent's view is complete, as soon as that differs from what the client knows.
-        State(crate::internal::AgentState) = "state" => Body,
-        /// `ack`: the client still runs. From the first one on, its leases are renewed only while it answers each renewal.
-        Ack = "ack" => Header,
-        /// `token`: a join token for the agent's cluster.
-        Token = "token" => Body,
-        /// `join-token`: store a join token, and restart if that is needed to use it.
-        JoinToken(crate::internal::Token) = "join-token" => Header,
-        /// `encrypt`: have a lone agent without encryption store this key and restart.
-        Encrypt(Key) = "encrypt" => Header,
-        /// `reset`: leave the cluster, discard its state and restart.
-        Reset = "reset" => Header,
-        /// `drain-with-reason`: begin or renew a drain, and record why.
-        DrainWithReason(crate::internal::DrainWithReason) = "drain-with-reason" => Header,
-        /// `margin`: whether the quorum would hold without this host, and without all others that are drained or away.
-        Margin(crate::internal::MarginFor) = "margin" => Body,
-        /// `exec-signed`: like `exec`, for a client that can sign. The target's nonce follows as a line, like those of `monitor`.
-        ExecSigned(Exec) = "exec-signed" => Header,
-        /// `exec-proof`: the signature for that nonce.
-        ExecProof(crate::internal::ExecProof) = "exec-proof" => Header,
-        /// `expel`: take a step of replacing a compromised key on this host.
-        Expel(crate::internal::Expel) = "expel" => Body,
-        /// `dismiss-moves`: declare that the recent failovers of a duty were no fault.
-        DismissMoves(crate::internal::DismissMoves) = "dismiss-moves" => Header,
-        /// `notify-test`: run this host's handlers of `problem` with a test message.
-        NotifyTest = "notify-test" => Header,
-        /// `config`: the settings in effect, with their sources.
-        Config = "config" => Body,
-        /// `audit`: what is exposed on these hosts, for `doctor -security`.
-        Audit(Doctor) = "audit" => Body,
-        /// `reload`: the effect of the configuration on disk, and unless that is harmful, a reload.
-        Reload(crate::internal::reload::Reload) = "reload" => Body,
-    }
+    /// `handshake`: the first request of a connection.
+    Handshake(Handshake) = "handshake" => Header,
+    /// `auth`: the token, if the agent requires one.
+    Auth(Auth) = "auth" => Header,
+    /// `event`: send a user event.
+    Event(UserEvent) = "event" => Header,
+    /// `members`: all members.
+    Members = "members" => Body,
+    /// `members-filtered`: the members that match.
+    MembersFiltered(MemberFilter) = "members-filtered" => BodyWithError,
+    /// `join`: contact other agents.
+    Join(Join) = "join" => BodyWithError,
+    /// `force-leave`: declare a failed member gone.
+    ForceLeave(ForceLeave) = "force-leave" => Header,
+    /// `leave`: leave the cluster and exit.
+    Leave = "leave" => Header,
+    /// `tags`: change the agent's own tags.
+    Tags(TagChange) = "tags" => Header,
+    /// `drain`: drain the agent's host, or end its drain. Not supported by Serf.
+    Drain(Drain) = "drain" => Header,
+    /// `drain-service`: the same for one service.
+    DrainService(DrainService) = "drain-service" => Header,
+    /// `heed`: wait until all members have applied the host's drain state. Not supported by Serf.
+    Heed(Heed) = "heed" => Body,
+    /// `retire`: drain the host until its next boot, because it is shutting down. Not supported by Serf.
+    Retire = "retire" => Header,
+    /// `exec`: run a command on another host. Not supported by Serf.
+    Exec(Exec) = "exec" => Header,
+    /// `doctor`: run diagnostics. Not supported by Serf.
+    Doctor(Doctor) = "doctor" => Body,
+    /// `lock`: acquire a lease. Not supported by Serf.
+    Lock(Lock) = "lock" => Header,
+    /// `lock-state`: report a guard's state. Not supported by Serf.
+    LockState(LockState) = "lock-state" => Header,
+    /// `ended`: confirm that the work under a lease has stopped. Not supported by Serf.
+    Ended(Ended) = "ended" => Header,
+    /// `duties`: list the leases. Not supported by Serf.
+    Duties = "duties" => Body,
+    /// `why`: explain why a member was marked as failed. Not supported by Serf.
+    Why(Why) = "why" => Body,
+    /// `status`: report cluster health. Not supported by Serf.
+    Status(StatusOf) = "status" => Body,
+    /// `stream`: subscribe to events.
+    Stream(Stream) = "stream" => Header,
+    /// `monitor`: subscribe to log lines.
+    Monitor(Monitor) = "monitor" => Header,
+    /// `stop`: end a subscription.
+    Stop(Stop) = "stop" => Header,
+    /// `install-key`: add an encryption key on all members.
+    InstallKey(Key) = "install-key" => BodyWithError,
+    /// `use-key`: change the primary key on all members.
+    UseKey(Key) = "use-key" => BodyWithError,
+    /// `remove-key`: remove a key on all members.
+    RemoveKey(Key) = "remove-key" => BodyWithError,
+    /// `list-keys`: list the installed keys with the number of members that have each.
+    ListKeys = "list-keys" => BodyWithError,
+    /// `query`: send a query to the cluster.
+    Query(Query) = "query" => Header,
+    /// `respond`: answer a query that arrived on a stream.
+    Respond(Respond) = "respond" => Header,
+    /// `stats`: the agent's statistics.
+    Stats = "stats" => Body,
+    /// `get-coordinate`: the network coordinate of a member.
+    GetCoordinate(CoordinateOf) = "get-coordinate" => Body,
+    /// `instances`: all members, and the instances that their tags do not carry.
+    Instances(crate::internal::InstancesOf) = "instances" => Body,
+    /// `register`: add or replace an instance on the agent's host.
+    Register(crate::internal::Register) = "register" => Header,
+    /// `deregister`: remove such an instance.
+    Deregister(crate::internal::Deregister) = "deregister" => Header,
+    /// `await-drain`: like `heed`, but the reply also has notes, which are no failure.
+    AwaitDrain(crate::internal::AwaitDrain) = "await-drain" => Body,
+    /// `guard-status`: the guard of a duty reports its status. The agent's orders follow as lines, like those of `monitor`.
+    GuardReport(crate::internal::GuardReport) = "guard-status" => Header,
+    /// `watch`: subscribe to all that a program follows, at once and without gaps.
+    Watch = "watch" => Header,
+    /// `resolve`: the instances of services, wherever they travel, with the state that decides about traffic.
+    Resolve(crate::internal::InstancesOf) = "resolve" => Body,
+    /// `move-duty`: hand a duty to a standby, and wait until that host leads.
+    MoveDuty(crate::internal::MoveDuty) = "move-duty" => Body,
+    /// `dismiss`: declare that a service has vanished on purpose.
+    Dismiss(crate::internal::Dismiss) = "dismiss" => Header,
+    /// `voters`: the voters, and the progress of their change.
+    Voters = "voters" => Body,
+    /// `change-voters`: create the store, choose its voters, or recover its quorum.
+    ChangeVoters(crate::internal::ChangeVoters) = "change-voters" => Body,
+    /// `kv`: read or write keys. Later requests do not wait for its reply.
+    Kv(crate::internal::kv::KvRequest) = "kv" => Body,
+    /// `state`: whether the agent's view is complete, as soon as that differs from what the client knows.
+    State(crate::internal::AgentState) = "state" => Body,
+    /// `ack`: the client still runs. From the first one on, its leases are renewed only while it answers each renewal.
+    Ack = "ack" => Header,
+    /// `token`: a join token for the agent's cluster.
+    Token = "token" => Body,
+    /// `join-token`: store a join token, and restart if that is needed to use it.
+    JoinToken(crate::internal::Token) = "join-token" => Header,
+    /// `encrypt`: have a lone agent without encryption store this key and restart.
+    Encrypt(Key) = "encrypt" => Header,
+    /// `reset`: leave the cluster, discard its state and restart.
+    Reset = "reset" => Header,
+    /// `drain-with-reason`: begin or renew a drain, and record why.
+    DrainWithReason(crate::internal::DrainWithReason) = "drain-with-reason" => Header,
+    /// `margin`: whether the quorum would hold without this host, and without all others that are drained or away.
+    Margin(crate::internal::MarginFor) = "margin" => Body,
+    /// `exec-signed`: like `exec`, for a client that can sign. The target's nonce follows as a line, like those of `monitor`.
+    ExecSigned(Exec) = "exec-signed" => Header,
+    /// `exec-proof`: the signature for that nonce.
+    ExecProof(crate::internal::ExecProof) = "exec-proof" => Header,
+    /// `expel`: take a step of replacing a compromised key on this host.
+    Expel(crate::internal::Expel) = "expel" => Body,
+    /// `dismiss-moves`: declare that the recent failovers of a duty were no fault.
+    DismissMoves(crate::internal::DismissMoves) = "dismiss-moves" => Header,
+    /// `notify-test`: run this host's handlers of `problem` with a test message.
+    NotifyTest = "notify-test" => Header,
+    /// `config`: the settings in effect, with their sources.
+    Config = "config" => Body,
+    /// `audit`: what is exposed on these hosts, for `doctor -security`.
+    Audit(Doctor) = "audit" => Body,
+    /// `reload`: the effect of the configuration on disk, and unless that is harmful, a reload.
+    Reload(crate::internal::reload::Reload) = "reload" => Body,
 }
 
 records! {

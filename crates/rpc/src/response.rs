@@ -5,11 +5,15 @@
 //! depends only on its value, so members and maps keep their order.
 
 use crate::decode;
-pub use crate::doctor::Finding;
+pub use crate::doctor::{Finding, NOT_EXAMINED};
 use crate::encode::{Fields, Put, record};
 pub use crate::exec::{ExecEnd, ExecRecord};
-pub use crate::lease::{Duties, Duty, Held, Holder, LeaseRecord, Parting, Stuck, Voter, VoterState};
-pub use crate::status::{Status, StatusFault, StatusItem, StatusList, verdict};
+pub use crate::lease::{
+    Duties, Duty, DutyAddresses, Held, Holder, LeaseRecord, Parting, Stuck, Voter, VoterState,
+};
+pub use crate::status::{
+    HostHealth, JobStatus, SiteStatus, Status, StatusFault, StatusItem, StatusList, site_health, verdict,
+};
 use crate::table::records;
 use crate::text::Text;
 pub use crate::why::{Account, Trace};
@@ -172,29 +176,72 @@ records! {
     }
 }
 
-/// The body that follows the header of a response.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Reply {
-    /// Answer to `members` and `members-filtered`.
-    Members(Vec<Member>),
-    /// Answer to `members-filtered` of an agent that cannot know all members.
+/// Declares [`Reply`]: `Variant(Body),`.
+macro_rules! replies {
+    ($($(#[doc = $doc:literal])+ $name:ident($body:ty),)+) => {
+        /// The body that follows the header of a response.
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum Reply {
+            /// Reply to `members` and `members-filtered`.
+            Members(Vec<Member>),
+            $($(#[doc = $doc])+ $name($body),)+
+        }
+
+        impl Reply {
+            /// Appends the body.
+            pub fn encode(&self, out: &mut Vec<u8>) {
+                match self {
+                    Reply::Members(members) => record!(out, { "Members" => members }),
+                    $(Reply::$name(body) => body.put(out),)+
+                }
+            }
+        }
+    };
+}
+
+replies! {
+    /// Reply to `members-filtered` of an agent that cannot know all members.
     Listing(Listing),
-    /// Answer to `join`, even with an error.
+    /// Reply to `join`, even with an error.
     Joined(Joined),
-    /// Answer to the key commands, even with an error.
+    /// Reply to the key commands, even with an error.
     Keys(KeyReport),
-    /// Answer to `stats`.
+    /// Reply to `stats`.
     Stats(Stats),
-    /// Answer to `get-coordinate`.
+    /// Reply to `get-coordinate`.
     Coordinate(Located),
-    /// Answer to `doctor`, and to `why` without a member.
+    /// Reply to `doctor`, `audit`, `heed` and `await-drain`, and to `why` without a name.
     Findings(Vec<Finding>),
-    /// Answer to `duties`.
+    /// Reply to `duties`.
     Duties(Duties),
-    /// Answer to `why`.
+    /// Reply to `why`.
     Account(Account),
-    /// Answer to `status`.
+    /// Reply to `status`.
     Status(Status),
+    /// Reply to `instances`.
+    Instances(crate::internal::Instances),
+    /// Reply to `move-duty`.
+    Moved(crate::internal::Moved),
+    /// Reply to `voters`.
+    Voters(crate::internal::Voters),
+    /// Reply to `change-voters`.
+    VotersChanged(crate::internal::VotersChanged),
+    /// Reply to `token`.
+    Token(crate::internal::Token),
+    /// Reply to `config`.
+    Config(crate::internal::config::Configuration),
+    /// Reply to `reload`.
+    Reload(crate::internal::reload::ReloadReport),
+    /// Interim reply to `reload`.
+    ReloadProgress(crate::internal::reload::Progress),
+    /// Reply to `kv`.
+    Kv(crate::internal::kv::KvReply),
+    /// Reply to `state`.
+    State(crate::internal::AgentState),
+    /// Reply to `margin`.
+    Margin(crate::internal::Margin),
+    /// Reply to `expel`.
+    Expelled(crate::internal::Expelled),
 }
 
 /// Reasons why an agent cannot know all members.
@@ -302,24 +349,6 @@ impl ResponseHeader {
     /// Decodes one object.
     pub fn decode(object: &[u8]) -> Result<ResponseHeader, DecodeError> {
         decode::record(object)
-    }
-}
-
-impl Reply {
-    /// Appends the body.
-    pub fn encode(&self, out: &mut Vec<u8>) {
-        match self {
-            Reply::Members(members) => record!(out, { "Members" => members }),
-            Reply::Listing(body) => body.put(out),
-            Reply::Joined(body) => body.put(out),
-            Reply::Keys(body) => body.put(out),
-            Reply::Stats(body) => body.put(out),
-            Reply::Findings(body) => body.put(out),
-            Reply::Duties(body) => body.put(out),
-            Reply::Status(body) => body.put(out),
-            Reply::Account(body) => body.put(out),
-            Reply::Coordinate(body) => body.put(out),
-        }
     }
 }
 

@@ -4,7 +4,7 @@
 //! bytes, and decides how long to wait. Invariant: memory is kept only for requests that have no answer yet.
 
 use crate::framing::{Limits, Objects};
-use crate::request::{Command, ReplyShape, Request};
+use crate::request::{ReplyShape, Request};
 use crate::response::{Record, ResponseHeader, refusal};
 use crate::text::Text;
 use std::collections::BTreeMap;
@@ -42,12 +42,8 @@ impl Default for Session {
 impl Session {
     /// Appends a request, which the caller sends. Returns its number.
     pub fn ask(&mut self, request: &Request, out: &mut Vec<u8>) -> u64 {
-        self.send(request, out)
-    }
-
-    pub(crate) fn send(&mut self, request: &impl Command, out: &mut Vec<u8>) -> u64 {
         self.seq += 1;
-        request.put(self.seq, out);
+        request.encode(self.seq, out);
         self.open.insert(self.seq, request.reply_shape());
         self.seq
     }

@@ -13,6 +13,16 @@ pub mod verdict {
     pub const UNSURE: &str = "unsure";
 }
 
+/// The values of `health` in a [`SiteStatus`] and its hosts.
+pub mod site_health {
+    /// The requests pass.
+    pub const HEALTHY: &str = "healthy";
+    /// They fail, always or intermittently.
+    pub const UNHEALTHY: &str = "unhealthy";
+    /// There is no result.
+    pub const UNKNOWN: &str = "unknown";
+}
+
 records! {
     derive(Debug, Eq);
 
@@ -42,6 +52,42 @@ records! {
         pub time: i64 = "Time",
         /// Offset of the agent's local time from UTC, in seconds.
         pub offset: i32 = "Offset",
+        /// The sites that hosts check, the failing ones first.
+        pub sites: Vec<SiteStatus> = "Sites" unless Vec::<SiteStatus>::new(),
+        /// The scheduled jobs, the overdue ones first.
+        pub jobs: Vec<JobStatus> = "Jobs" unless Vec::<JobStatus>::new(),
+    }
+
+    /// The results of the checks of one site.
+    pub struct SiteStatus {
+        /// The name of its check.
+        pub name: Text = "Name",
+        /// Its [`site_health`] at its address. One observer that fails makes it unhealthy.
+        pub health: Text = "Health",
+        /// The duty that its check names. An agent that lacks the check lists the duties that fit its hosts best.
+        pub duties: Vec<Text> = "Duties",
+        /// Its result on each host of its duty.
+        pub hosts: Vec<HostHealth> = "Hosts",
+        /// The result that each host with the check gets at its address.
+        pub observers: Vec<HostHealth> = "Observers",
+    }
+
+    /// A scheduled job.
+    pub struct JobStatus {
+        /// The name of the service that watches it.
+        pub name: Text = "Name",
+        /// `healthy`, `overdue` or `unknown`.
+        pub health: Text = "Health",
+        /// The health of each instance of that service.
+        pub hosts: Vec<HostHealth> = "Hosts",
+    }
+
+    /// The result of a check that concerns one host.
+    pub struct HostHealth {
+        /// The name of the host.
+        pub node: Text = "Node",
+        /// A [`site_health`], or for a job the health of an instance.
+        pub health: Text = "Health",
     }
 
     /// One problem, which several hosts may have.
@@ -60,6 +106,14 @@ records! {
         pub remedy: Text = "Remedy",
         /// Names of all hosts that have it.
         pub hosts: Vec<Text> = "Hosts",
+        /// Its stable code.
+        pub code: Text = "Code",
+        /// The bare name of its file, check, duty, service or instance; may be empty.
+        pub name: Text = "Name",
+        /// The position of the problem that it follows from, counted from 1; 0 if there is none.
+        pub cause: u64 = "Cause" unless 0,
+        /// The planned work or the outage that explains it, as a sentence; empty if nothing does.
+        pub explanation: Text = "Explanation" unless "",
     }
 
     /// Facts of one kind; never empty.
@@ -78,5 +132,12 @@ records! {
         pub text: Text = "Text",
         /// Its time, in seconds since 1970; 0 if it has none.
         pub at: i64 = "At",
+    }
+}
+
+impl StatusFault {
+    /// The index of its cause among all problems of its status.
+    pub fn cause_in(&self, all: &[StatusFault]) -> Option<usize> {
+        usize::try_from(self.cause.checked_sub(1)?).ok().filter(|at| *at < all.len())
     }
 }

@@ -3,12 +3,12 @@
 //! The order of the fields is that of the array form (rpc.md 2.4); a map is written with its keys in byte order.
 
 /// Declares records: `field: Type = "Key",`. A field with `unless VALUE` is not written while it has that value, because
-/// Serf does not know its key.
+/// Serf does not know its key. A field with `if METHOD` is written only if that method of the record returns true.
 macro_rules! records {
     (derive $traits:tt; $(
         $(#[$about:meta])*
         $visibility:vis struct $name:ident {
-            $($(#[doc = $doc:literal])* $public:vis $field:ident: $type:ty = $key:literal $(unless $absent:expr)?,)+
+            $($(#[doc = $doc:literal])* $public:vis $field:ident: $type:ty = $key:literal $(if $present:ident)? $(unless $absent:expr)?,)+
         }
     )+) => {$(
         $(#[$about])*
@@ -24,7 +24,7 @@ macro_rules! records {
         impl $crate::encode::Fields for $name {
             fn put_with(&self, more: $crate::encode::Field<'_>, out: &mut Vec<u8>) {
                 $crate::encode::map(out, &mut [
-                    $(Some(($key, &self.$field as &dyn $crate::encode::Put))$(.filter(|_| self.$field != $absent))?,)+
+                    $(Some(($key, &self.$field as &dyn $crate::encode::Put))$(.filter(|_| self.$field != $absent))?$(.filter(|_| self.$present()))?,)+
                     more,
                 ]);
             }

@@ -1,21 +1,28 @@
-//! The answer of `why` about a member. Serf agents do not support it.
+//! The answer of `why` about a member, a duty or a service. Serf agents do not support it.
 
+use crate::lease::DutyAddresses;
 use crate::table::records;
 use crate::text::Text;
 
 records! {
     derive(Debug, Eq);
 
-    /// Observations of agents about a member's last failure.
+    /// Observations of agents about a member's last failure, or the history of a duty or service.
     pub struct Account {
-        /// Number of times that it was marked as failed in the last day.
+        /// Number of failures or unplanned moves in the last day.
         pub failures: u64 = "Failures",
-        /// Name of the member.
+        /// Name of the member, duty or service.
         pub node: Text = "Node",
-        /// Present status, as in [`Member`](crate::response::Member); empty if it is not a member.
+        /// Present status, as in [`Member`](crate::response::Member), or `duty`; otherwise empty.
         pub status: Text = "Status",
         /// The observations, in chronological order.
         pub traces: Vec<Trace> = "Traces",
+        /// The floating addresses of the duty with this name.
+        pub addresses: Vec<DutyAddresses> = "Addresses" if has_details,
+        /// Whether a service has this name, or has had it in the last day.
+        pub is_service: bool = "IsService" if has_details,
+        /// The latest changes of that service and its hosts, in chronological order.
+        pub service_changes: Vec<Trace> = "ServiceChanges" if has_details,
     }
 
     /// One node's observation of a member.
@@ -30,5 +37,12 @@ records! {
         pub offset: i32 = "Offset",
         /// Rest of a sentence that begins with the name of the node that saw it.
         pub what: Text = "What",
+    }
+}
+
+impl Account {
+    /// Whether the reply has its three optional fields, which are sent together.
+    fn has_details(&self) -> bool {
+        self.is_service || !self.addresses.is_empty()
     }
 }

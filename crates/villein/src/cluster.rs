@@ -14,7 +14,7 @@ use crate::state::{ConnectionState, StateWatch};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_rpc::request::{Join, TagChange, UserEvent};
 use villein_rpc::response::FromReply;
 
@@ -58,12 +58,12 @@ impl Cluster {
     /// Joins through these members now, each as `HOST` or `HOST:PORT`. It fails unless one of them answers.
     pub async fn join(&self, seeds: impl IntoIterator<Item: ToString>) -> Result<(), Error> {
         let existing = seeds.into_iter().map(|seed| seed.to_string().into()).collect();
-        self.request(AnyRequest::Join(Join { existing, replay: false })).await.map(drop)
+        self.request(Request::Join(Join { existing, replay: false })).await.map(drop)
     }
 
     /// All members that the agent knows, sorted by name. Those that have failed or left are included for a day by default.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
-        let all: Vec<villein_rpc::response::Member> = decode(&self.request(AnyRequest::Members).await?)?;
+        let all: Vec<villein_rpc::response::Member> = decode(&self.request(Request::Members).await?)?;
         Ok(all.iter().filter_map(Member::of).collect())
     }
 
@@ -77,13 +77,13 @@ impl Cluster {
     /// With the agent of the host, the tag is the host's, and outlasts the program.
     pub async fn set_tag(&self, name: &str, value: &str) -> Result<(), Error> {
         let change = TagChange { tags: [(name.into(), value.into())].into(), ..TagChange::default() };
-        self.request(AnyRequest::Tags(change)).await.map(drop)
+        self.request(Request::Tags(change)).await.map(drop)
     }
 
     /// Removes a tag of this member.
     pub async fn remove_tag(&self, name: &str) -> Result<(), Error> {
         let change = TagChange { delete_tags: vec![name.into()], ..TagChange::default() };
-        self.request(AnyRequest::Tags(change)).await.map(drop)
+        self.request(Request::Tags(change)).await.map(drop)
     }
 
     /// Sends an event to all members, this one included. Delivery is best effort, and is not confirmed.
@@ -91,7 +91,7 @@ impl Cluster {
     /// An event may take 64 KiB with its name, or 512 bytes while the cluster has Serf agents. A larger one is [`Error::Rejected`].
     pub async fn send_event(&self, name: &str, payload: impl Into<Vec<u8>>) -> Result<(), Error> {
         let event = UserEvent { name: name.into(), payload: Some(payload.into()), coalesce: false };
-        self.request(AnyRequest::Event(event)).await.map(drop)
+        self.request(Request::Event(event)).await.map(drop)
     }
 
     /// The events with this name, from now on.
@@ -171,7 +171,7 @@ impl Cluster {
 
     /// Asks the voters which live member holds the lease with this name. Of several holders, it is the earliest.
     pub async fn leader(&self, name: &str) -> Result<Option<Leader>, Error> {
-        let duties = decode(&self.request(AnyRequest::Duties).await?)?;
+        let duties = decode(&self.request(Request::Duties).await?)?;
         self.shared().with(|client| client.members.leader(name, &duties))
     }
 
@@ -213,7 +213,7 @@ impl Cluster {
     }
 
     /// Sends a request, and returns the body of the reply.
-    pub(crate) async fn request(&self, request: AnyRequest) -> Result<Vec<u8>, Error> {
+    pub(crate) async fn request(&self, request: Request) -> Result<Vec<u8>, Error> {
         Handle::new(self, |client, id| client.request(id, &request)).wait(Client::take_reply).await
     }
 }

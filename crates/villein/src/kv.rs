@@ -4,7 +4,7 @@ use crate::cluster::{self, Cluster};
 use crate::error::Error;
 use crate::shared::{Handle, stream};
 use std::fmt;
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_rpc::internal::kv::{KvEntry, KvOp, KvReply, KvRequest, code};
 
 /// Access to the cluster's keys. Reads and writes are linearizable, and fail with [`Error::NotReady`] after 6 s without a quorum.
@@ -113,7 +113,7 @@ impl Kv {
     }
 
     async fn send(&self, request: KvRequest) -> Result<KvReply, Error> {
-        decode(&self.cluster.request(AnyRequest::Kv(request)).await?)
+        decode(&self.cluster.request(Request::Kv(request)).await?)
     }
 }
 

@@ -8,7 +8,8 @@ use crate::shared::{Handle, stream};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-use villein_rpc::internal::{AnyRequest, AwaitDrain, Instances, InstancesOf, Listed, Register, unasked};
+use villein_rpc::Request;
+use villein_rpc::internal::{AwaitDrain, Instances, InstancesOf, Listed, Register, unasked};
 use villein_rpc::request::DrainService;
 use villein_rpc::response::Finding;
 
@@ -101,7 +102,7 @@ impl Registration {
         let (cluster, name) = (&self.0.cluster, villein_rpc::Text::from(format!("@{id}")));
         // If this program dies meanwhile, its successor must not stay drained.
         cluster
-            .request(AnyRequest::DrainService(DrainService {
+            .request(Request::DrainService(DrainService {
                 name: name.clone(),
                 off: false,
                 seconds: 2 * DRAIN_TIME.as_secs(),
@@ -109,8 +110,7 @@ impl Registration {
             .await?;
         let barrier =
             AwaitDrain { service: name, timeout: DRAIN_TIME.as_nanos() as u64, ..AwaitDrain::default() };
-        let findings: Vec<Finding> =
-            cluster::decode(&cluster.request(AnyRequest::AwaitDrain(barrier)).await?)?;
+        let findings: Vec<Finding> = cluster::decode(&cluster.request(Request::AwaitDrain(barrier)).await?)?;
         cluster.sleep(DRAIN_GRACE).await;
         self.deregister().await?;
         let late = findings
@@ -178,8 +178,8 @@ pub struct ServiceWatch(pub(crate) Handle);
 stream!(ServiceWatch, Vec<Instance>, |client, id, _| client.services.next(id));
 
 /// The request for the instances of a service.
-pub(crate) fn request(service: &str) -> AnyRequest {
-    AnyRequest::Resolve(InstancesOf { services: vec![service.into()] })
+pub(crate) fn request(service: &str) -> Request {
+    Request::Resolve(InstancesOf { services: vec![service.into()] })
 }
 
 /// Reads the reply to it: the instances, and why those of other members may be missing.

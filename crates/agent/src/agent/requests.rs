@@ -16,7 +16,8 @@ use crate::ops::doctor::Examination;
 use villein_core::command::{CommandError, Reply};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::internal::{AnyRequest as Body, AwaitDrain};
+use villein_rpc::Request as Body;
+use villein_rpc::internal::AwaitDrain;
 use villein_rpc::request::Lock;
 use villein_rpc::response::refusal;
 
@@ -173,7 +174,7 @@ impl Agent {
         if self.settings.answers_consul {
             stats.insert("consul".into(), self.consul.stats(&self.ops.discovery, self.clock.now));
         }
-        self.respond(id, Response::Body(villein_rpc::Reply::Stats(stats).into()), out);
+        self.respond(id, Response::Body(villein_rpc::Reply::Stats(stats)), out);
     }
 
     pub(super) fn respond(&mut self, id: RequestId, response: Response, out: &mut Outbox) {

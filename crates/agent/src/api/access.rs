@@ -12,7 +12,7 @@ use crate::model::kv::{is_below, trees_overlap};
 use crate::text::escape;
 use villein_core::internal::store::kv::{self, Change, Op, Query, Scope, Verb};
 use villein_core::text::Text;
-use villein_rpc::internal::AnyRequest as Request;
+use villein_rpc::Request;
 use villein_sorted::internal::StableSort;
 
 /// Permission that a request needs.

@@ -7,11 +7,10 @@ use crate::model::out_of_service::OutOfService;
 use crate::model::problem::{Code, listed};
 use crate::model::remedy;
 use crate::model::service::{Instance, ServiceName, State};
-use villein_rpc::Text;
-use villein_rpc::internal::problems::Status;
-use villein_rpc::internal::{AnyRequest, DrainWithReason, DutyList, NEEDS_VOTE, unasked};
+use villein_rpc::internal::{DrainWithReason, NEEDS_VOTE, unasked};
 use villein_rpc::request::{Drain, DrainService, Heed, MemberFilter};
-use villein_rpc::response::{Finding, Member, Stats, refusal};
+use villein_rpc::response::{Duties, Finding, Member, Stats, Status, refusal};
+use villein_rpc::{Request, Text};
 
 /// What is drained.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,17 +36,17 @@ impl Target {
     }
 
     /// The request that drains it, or ends its drain. Older agents know all but the one with a reason.
-    pub fn request(&self, off: bool, seconds: u64, reason: &DrainReason) -> AnyRequest {
+    pub fn request(&self, off: bool, seconds: u64, reason: &DrainReason) -> Request {
         let name = self.name();
         // An empty name of a service must be refused, and not drain the host.
         let reason = reason.text().filter(|_| !off && (*self == Target::Host || !name.is_empty()));
         match (self, reason) {
-            (Target::Shutdown, _) => AnyRequest::Retire,
+            (Target::Shutdown, _) => Request::Retire,
             (_, Some(reason)) => {
-                AnyRequest::DrainWithReason(DrainWithReason { name, seconds, reason: reason.into() })
+                Request::DrainWithReason(DrainWithReason { name, seconds, reason: reason.into() })
             }
-            (Target::Host, None) => AnyRequest::Drain(Drain { off, seconds }),
-            (_, None) => AnyRequest::DrainService(DrainService { name, off, seconds }),
+            (Target::Host, None) => Request::Drain(Drain { off, seconds }),
+            (_, None) => Request::DrainService(DrainService { name, off, seconds }),
         }
     }
 
@@ -96,7 +95,7 @@ pub struct Order {
 #[derive(Debug, PartialEq)]
 pub enum Step {
     /// Send this request. Its reply has no body, and is [`Answer::Done`].
-    Change(AnyRequest),
+    Change(Request),
     /// Send this request. Its reply is [`Answer::Blockers`].
     Await(Heed),
     /// List these members. The reply is [`Answer::Members`].
@@ -255,7 +254,7 @@ pub fn last_healthy(all: &[Instance<'_>], host: &Text, targets: &[Target], going
 }
 
 /// Those of this host's duties that no other host holds or waits for, except hosts that are `going`.
-pub fn last_candidate(duties: &DutyList, own: &[Text], host: &Text, going: &[Text]) -> Vec<Text> {
+pub fn last_candidate(duties: &Duties, own: &[Text], host: &Text, going: &[Text]) -> Vec<Text> {
     let has_other = |name: &&Text| {
         let leases = duties.leases.iter().filter(|duty| duty.name == **name);
         let mut hosts =
@@ -275,7 +274,7 @@ pub struct AddressLoss {
 
 impl AddressLoss {
     /// The losses if this host is drained after those that are `going`. Unknown addresses cause none.
-    pub fn all(duties: &DutyList, host: &Text, going: &[Text]) -> Vec<AddressLoss> {
+    pub fn all(duties: &Duties, host: &Text, going: &[Text]) -> Vec<AddressLoss> {
         let goes = |other: &Text| other == host || going.contains(other);
         let losses = duties.leases.iter().filter_map(|duty| {
             let leader = &duty.holders.iter().find(|holder| goes(&holder.node))?.node;
@@ -293,7 +292,7 @@ impl AddressLoss {
     }
 
     /// The loss if a duty moves between these hosts. Unknown addresses cause none.
-    pub fn of_move(duties: &DutyList, duty: &Text, leader: &Text, successor: &Text) -> Option<AddressLoss> {
+    pub fn of_move(duties: &Duties, duty: &Text, leader: &Text, successor: &Text) -> Option<AddressLoss> {
         let set_of =
             |host: &Text| duties.addresses.iter().find(|set| set.duty == *duty && set.hosts.contains(host));
         let kept = &set_of(successor)?.ips;

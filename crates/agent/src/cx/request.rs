@@ -14,9 +14,9 @@ use std::sync::Arc;
 use villein_core::internal::store::kv;
 use villein_core::io::StreamId;
 use villein_core::text::Text;
-use villein_rpc::internal::problems::Status;
-use villein_rpc::internal::{AnyReply, AnyRequest, Register};
-use villein_rpc::response::{ExecRecord, LeaseRecord};
+use villein_rpc::internal::Register;
+use villein_rpc::response::{ExecRecord, LeaseRecord, Status};
+use villein_rpc::{Reply, Request as RpcRequest};
 
 /// Identifies a request that has not been answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +32,7 @@ pub(crate) struct Request {
     pub(crate) id: RequestId,
     /// Whether the client may change things, and so may also see configured commands.
     pub(crate) may_change: bool,
-    pub(crate) body: AnyRequest,
+    pub(crate) body: RpcRequest,
 }
 
 /// Something that goes back to a client.
@@ -41,9 +41,9 @@ pub(crate) enum Response {
     /// The request has succeeded without a body, or has failed for this reason.
     Done(Result<(), String>),
     /// The request has succeeded with this body.
-    Body(AnyReply),
+    Body(Reply),
     /// The request goes on, and its client has asked for such news.
-    Interim(AnyReply),
+    Interim(Reply),
     /// The body of `status`, which all clients that ask at the same time share.
     Status(Arc<Status>),
     /// The request cannot be served at the moment.

@@ -4,7 +4,7 @@
 
 use crate::limits::{AUDIT_FINDINGS, AUDIT_TEXT};
 use serde::{Deserialize, Serialize};
-use villein_rpc::internal::problems::NOT_EXAMINED;
+use villein_rpc::response::NOT_EXAMINED;
 use villein_sorted::internal::StableSort;
 
 /// The kinds of findings that this release reports.

@@ -17,7 +17,7 @@ use crate::records::View;
 use serde_json::Value;
 use std::path::Path;
 use villein_core::crypto::Keyring;
-use villein_rpc::internal::AnyReply;
+use villein_rpc::Reply;
 use villein_rpc::internal::config::Configuration;
 
 const KEY: &str = "encrypt_key";
@@ -29,7 +29,7 @@ const INVALID: &str = "invalid, so the agent would fail to restart";
 
 pub(crate) fn respond(client: RequestId, reloader: &Reloader, view: View<'_>, cx: &mut Cx<'_>) {
     let response = match configuration(reloader, view, cx) {
-        Ok(reply) => Response::Body(AnyReply::Config(reply)),
+        Ok(reply) => Response::Body(Reply::Config(reply)),
         Err(why) => Response::Done(Err(why)),
     };
     cx.respond(client, response);

@@ -4,11 +4,10 @@ use crate::model::problem::listed;
 use crate::text::escape;
 use serde_json::{Value, json};
 use villein_core::text::Text;
-use villein_rpc::internal::{DutyAddresses, DutyList};
-use villein_rpc::response::{Duty, Holder, Stuck, VoterState};
+use villein_rpc::response::{Duties, Duty, DutyAddresses, Holder, Stuck, VoterState};
 
 /// The object with the keys `duties` and `voters`.
-pub fn json(all: &DutyList) -> Value {
+pub fn json(all: &Duties) -> Value {
     let voter = |VoterState { node, votes, why }: &VoterState| json!({"node": node.to_string(), "votes": votes, "why": why.to_string()});
     json!({
         "duties": all.leases.iter().map(|one| duty(one, all)).collect::<Value>(),
@@ -38,7 +37,7 @@ pub fn address_lines(duty: &Text, all: &[DutyAddresses]) -> String {
     text
 }
 
-fn duty(duty: &Duty, all: &DutyList) -> Value {
+fn duty(duty: &Duty, all: &Duties) -> Value {
     let holder = |Holder { node, number, seconds }: &Holder| json!({"node": node.to_string(), "lease": number, "seconds": seconds});
     let mut object = json!({
         "name": duty.name.to_string(),

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_rpc::internal::problems::StatusFault;
+use villein_rpc::response::StatusFault;
 use villein_sorted::internal::SortedMap;
 
 /// One instance of a service, as a listing shows it.

@@ -9,7 +9,6 @@ use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Conn, ConnEvent};
 use villein_core::time::Duration;
 use villein_rpc::framing::Limits;
-use villein_rpc::internal::AnyRequest;
 use villein_rpc::request::{self, Request};
 use villein_rpc::response::{FromReply, Stats};
 use villein_rpc::{Objects, ResponseHeader};
@@ -161,7 +160,7 @@ fn empty_token_without_rpc_auth_grants_nothing() {
 #[test]
 fn config_needs_full_access() {
     let mut request = Vec::new();
-    AnyRequest::Config.encode(7, &mut request);
+    Request::Config.encode(7, &mut request);
     for (client, expected) in [
         ((HOST, Caller::Owner), true),
         ((HOST, Caller::User(MEMBER)), true),
@@ -178,7 +177,7 @@ fn config_needs_full_access() {
 #[test]
 fn audit_without_full_access_is_denied() {
     let mut request = Vec::new();
-    AnyRequest::Audit(request::Doctor::default()).encode(7, &mut request);
+    Request::Audit(request::Doctor::default()).encode(7, &mut request);
     for client in [(HOST, Caller::User(RUNNER)), (HOST, Caller::User(ALICE)), (OTHER_HOST, Caller::Unknown)] {
         let mut lab = lab(with(Changes::Anybody, ""), client);
         lab.client_sends(1, &request);
@@ -189,7 +188,7 @@ fn audit_without_full_access_is_denied() {
 #[test]
 fn awaiting_a_drain_needs_write_permission() {
     let mut request = Vec::new();
-    AnyRequest::AwaitDrain(request::Heed::default().into()).encode(7, &mut request);
+    Request::AwaitDrain(request::Heed::default().into()).encode(7, &mut request);
     for (changes, token, client, expected) in [
         (Changes::Anybody, "", (HOST, Caller::User(ALICE)), true),
         (Changes::Group, "", (HOST, Caller::User(RUNNER)), true),

@@ -8,7 +8,7 @@ use crate::voters::{CLIENT, assert_has, cluster, initialized, kill, problems, se
 use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ConfigFile, Signal};
-use villein_rpc::internal::{AnyRequest, GuardReport};
+use villein_rpc::internal::GuardReport;
 use villein_rpc::request::{Drain, Lock, Request, Stop};
 
 fn settings() -> Value {
@@ -235,7 +235,7 @@ fn test_message_runs_the_handlers_of_this_host() {
     let cluster = &mut site(2, &settings());
     let ask = |cluster: &mut Cluster| {
         let mut bytes = Vec::new();
-        AnyRequest::NotifyTest.encode(1, &mut bytes);
+        Request::NotifyTest.encode(1, &mut bytes);
         cluster.client_sends(1, CLIENT, &bytes);
         String::from_utf8_lossy(&cluster.take(1, CLIENT)).into_owned()
     };
@@ -318,7 +318,7 @@ fn settings_with_duty() -> Value {
 fn start_guard(cluster: &mut Cluster, at: usize) {
     let status = json!({"work": 1, "has_no_quorum": true}).to_string();
     let mut bytes = Vec::new();
-    AnyRequest::GuardReport(GuardReport { name: "vip".into(), status: status.into() }).encode(1, &mut bytes);
+    Request::GuardReport(GuardReport { name: "vip".into(), status: status.into() }).encode(1, &mut bytes);
     cluster.local_client(at, GUARD);
     cluster.client_sends(at, GUARD, &bytes);
     request_lease(cluster, at);

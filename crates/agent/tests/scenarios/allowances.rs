@@ -9,7 +9,6 @@ use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Conn, ConnEvent};
 use villein_rpc::Request;
-use villein_rpc::internal::AnyRequest;
 use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest};
 use villein_rpc::request::{Monitor, Stream};
 
@@ -61,12 +60,12 @@ fn transaction(ops: &[(&str, &str, &str)]) -> KvRequest {
 }
 
 fn call(cluster: &mut Cluster, conn: u64, request: KvRequest) -> KvReply {
-    ask_on(cluster, (0, conn), &AnyRequest::Kv(request)).expect("it is allowed")
+    ask_on(cluster, (0, conn), &Request::Kv(request)).expect("it is allowed")
 }
 
 fn send(cluster: &mut Cluster, conn: u64, seq: u64, request: KvRequest) {
     let mut bytes = Vec::new();
-    AnyRequest::Kv(request).encode(seq, &mut bytes);
+    Request::Kv(request).encode(seq, &mut bytes);
     cluster.client_sends(0, conn, &bytes);
 }
 
@@ -242,7 +241,7 @@ fn idle_http_connections_keep_nothing_of_their_requests() {
 fn rpc_requests_use_the_allowance_only_while_they_are_unfinished() {
     let cluster = &mut site(tokens());
     let mut request = Vec::new();
-    AnyRequest::Kv(transaction(&[("set", "other/a", &"x".repeat(1 << 20))])).encode(1, &mut request);
+    Request::Kv(transaction(&[("set", "other/a", &"x".repeat(1 << 20))])).encode(1, &mut request);
     let unfinished = &request[..request.len() - 1];
     let is_closed_after = |cluster: &mut Cluster, conn: u64, bytes: &[u8]| {
         cluster.client_sends(0, conn, bytes);

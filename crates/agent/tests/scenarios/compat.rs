@@ -9,7 +9,8 @@ use villein_agent::io::{self, Clock, ConfigFile, Outbox, Probe};
 use villein_core::internal::Snapshot;
 use villein_core::snapshot::Restored;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::{AnyRequest, Register};
+use villein_rpc::Request;
+use villein_rpc::internal::Register;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -66,7 +67,7 @@ fn registrations_are_refused() {
     let at = start(&mut cluster, config("old", 1));
     cluster.local_client(at, 1);
     let mut request = Vec::new();
-    AnyRequest::Register(Register { name: "db".into(), port: 5432, ..Register::default() })
+    Request::Register(Register { name: "db".into(), port: 5432, ..Register::default() })
         .encode(1, &mut request);
     cluster.client_sends(at, 1, &request);
     assert!(contains(&cluster.take(at, 1), b"this agent does not accept registrations now"));

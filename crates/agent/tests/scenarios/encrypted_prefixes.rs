@@ -8,7 +8,7 @@ use crate::revocation::{reload, reload_host};
 use crate::voters::{CLIENT, KEY, ask_on, assert_has, codes, initialized, kill, problems, seconds, start};
 use serde_json::{Value, json};
 use villein_core::crypto::Key;
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest, code, mode};
 
 const VOTER: usize = 0;
@@ -54,7 +54,7 @@ fn site() -> Cluster {
 }
 
 fn rpc(cluster: &mut Cluster, at: usize, request: KvRequest) -> KvReply {
-    ask_on(cluster, (at, CLIENT), &AnyRequest::Kv(request)).expect("root may use all keys")
+    ask_on(cluster, (at, CLIENT), &Request::Kv(request)).expect("root may use all keys")
 }
 
 fn stored(cluster: &mut Cluster, name: &str) -> Vec<u8> {

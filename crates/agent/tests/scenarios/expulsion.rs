@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use villein_agent::io::Caller;
 use villein_core::crypto::Key;
 use villein_core::member::Status;
-use villein_rpc::internal::{AnyRequest, Expel, Expelled, Instances, InstancesOf, Token};
-use villein_rpc::request;
+use villein_rpc::internal::{Expel, Expelled, Instances, InstancesOf, Token};
 use villein_rpc::response::KeyReport;
+use villein_rpc::{Request, request};
 
 const OLD: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
 const NEW: &str = "bmV3IGtleSBvZiAxNiBiLg==";
@@ -26,7 +26,7 @@ fn request(step: &str) -> Expel {
 }
 
 fn send(cluster: &mut Cluster, at: usize, request: Expel) -> Result<Expelled, String> {
-    ask_on(cluster, (at, CLIENT), &AnyRequest::Expel(request))
+    ask_on(cluster, (at, CLIENT), &Request::Expel(request))
 }
 
 /// The hosts that are not ready for a step, or its refusal.
@@ -51,11 +51,7 @@ pub(crate) fn keys(cluster: &Cluster, at: usize) -> Vec<String> {
 }
 
 /// Sends a key request on a connection of its own, because a refusal has a body too.
-pub(crate) fn change_keys(
-    cluster: &mut Cluster,
-    at: usize,
-    request: &AnyRequest,
-) -> Result<KeyReport, String> {
+pub(crate) fn change_keys(cluster: &mut Cluster, at: usize, request: &Request) -> Result<KeyReport, String> {
     let conn = 1000 + cluster.now.as_nanos() / 1_000_000_000;
     cluster.client(at, conn);
     let result = ask_on(cluster, (at, conn), request);
@@ -63,8 +59,8 @@ pub(crate) fn change_keys(
     result
 }
 
-pub(crate) fn install(key: &str) -> AnyRequest {
-    AnyRequest::InstallKey(request::Key { key: key.into() })
+pub(crate) fn install(key: &str) -> Request {
+    Request::InstallKey(request::Key { key: key.into() })
 }
 
 #[test]
@@ -144,8 +140,8 @@ fn sealed_host_takes_no_part_in_key_operations_also_after_a_restart() {
         (keys(&cluster, sealed), keys(&cluster, 2)),
         (vec![OLD.into()], vec![OLD.into(), OTHER.into()])
     );
-    assert_has(&change_keys(&mut cluster, sealed, &AnyRequest::ListKeys).unwrap_err(), "sealed");
-    assert_has(&ask_on::<Token>(&mut cluster, (sealed, CLIENT), &AnyRequest::Token).unwrap_err(), "sealed");
+    assert_has(&change_keys(&mut cluster, sealed, &Request::ListKeys).unwrap_err(), "sealed");
+    assert_has(&ask_on::<Token>(&mut cluster, (sealed, CLIENT), &Request::Token).unwrap_err(), "sealed");
     assert_has(&problems(&mut cluster, 2), "sealed against n1");
 
     take(&mut cluster, &[sealed], "cancel");
@@ -203,7 +199,7 @@ fn step_that_cannot_be_stored_has_no_effect() {
 fn ordinary_user_takes_no_step() {
     let mut cluster = cluster(&vec![settings(); 2]);
     cluster.client_of(1, 2, Caller::User(1000));
-    let refused = ask_on::<Expelled>(&mut cluster, (1, 2), &AnyRequest::Expel(request("seal")));
+    let refused = ask_on::<Expelled>(&mut cluster, (1, 2), &Request::Expel(request("seal")));
     assert_has(&refused.unwrap_err(), "permission denied");
 }
 
@@ -222,7 +218,7 @@ fn is_scraped(cluster: &mut Cluster, at: usize) -> [bool; 4] {
         list.contains("\"n1\"")
     });
     let listed: Instances =
-        ask_on(cluster, (at, CLIENT), &AnyRequest::Instances(InstancesOf::default())).unwrap();
+        ask_on(cluster, (at, CLIENT), &Request::Instances(InstancesOf::default())).unwrap();
     [http, file, consul, listed.expelled.is_empty()]
 }
 

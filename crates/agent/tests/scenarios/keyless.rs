@@ -6,7 +6,8 @@ use crate::voters::{
 };
 use crate::voters::{start, start_with_log};
 use serde_json::json;
-use villein_rpc::internal::{AnyRequest, Voters};
+use villein_rpc::Request;
+use villein_rpc::internal::Voters;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
 
@@ -42,7 +43,7 @@ fn locked_out_host_names_the_key_first() {
         assert_has(text.lines().next().expect("it has a problem"), "no encryption key in common");
     }
     assert!(!findings(&mut cluster, at).contains("force-leave"));
-    let voters: Voters = ask_on(&mut cluster, (at, CLIENT), &AnyRequest::Voters).expect("all may list");
+    let voters: Voters = ask_on(&mut cluster, (at, CLIENT), &Request::Voters).expect("all may list");
     assert_has(&voters.voters[0].why.to_string(), "no encryption key in common");
 }
 
@@ -55,7 +56,7 @@ fn restored_host_is_never_green_before_it_has_heard_from_the_store() {
     let mut verdicts = Vec::new();
     for _ in 0..100 {
         let status: Status =
-            ask_on(&mut cluster, (0, CLIENT), &AnyRequest::Status(StatusOf::default())).expect("all may ask");
+            ask_on(&mut cluster, (0, CLIENT), &Request::Status(StatusOf::default())).expect("all may ask");
         verdicts.push(status.verdict.to_string());
         cluster.pass(seconds(1) / 10);
     }

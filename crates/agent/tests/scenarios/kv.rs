@@ -7,8 +7,9 @@ use crate::voters::{
 };
 use serde_json::{Value, json};
 use villein_agent::io::Caller;
+use villein_rpc::Request;
+use villein_rpc::internal::Voters;
 use villein_rpc::internal::kv::{KvReply, KvRequest};
-use villein_rpc::internal::{AnyRequest, Voters};
 
 pub(crate) const NEAR: &str = "127.0.0.1:40000";
 const CATALOG_SOCKET: &str = "0.0.0.0:1";
@@ -120,7 +121,7 @@ fn values_need_a_token_with_their_prefix() {
             ..KvRequest::default()
         };
         assert_eq!(
-            ask_on::<KvReply>(cluster, (0, 2), &AnyRequest::Kv(request)).is_ok(),
+            ask_on::<KvReply>(cluster, (0, 2), &Request::Kv(request)).is_ok(),
             is_allowed,
             "{token} {key}"
         );
@@ -202,7 +203,7 @@ fn long_key_upgrades_the_log_once_all_voters_are_up() {
     let cluster = &mut three_voters_and(&[]);
     let key = "k".repeat(4096);
     let log_version = |cluster: &mut Cluster| {
-        ask_on::<Voters>(cluster, (0, 1), &AnyRequest::Voters).expect("all may list").log_version
+        ask_on::<Voters>(cluster, (0, 1), &Request::Voters).expect("all may list").log_version
     };
     kill(cluster, 2);
     cluster.pass(seconds(5));

@@ -8,7 +8,7 @@ use villein_agent::internal::io::{Action, Input, all_actions};
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Outbox};
 use villein_core::time::Duration;
 use villein_rpc::framing::{Limits, Objects};
-use villein_rpc::internal::{AnyRequest, Instances, InstancesOf};
+use villein_rpc::internal::{Instances, InstancesOf};
 use villein_rpc::request::{Stream, UserEvent};
 use villein_rpc::response::FromReply;
 use villein_rpc::{Request, ResponseHeader};
@@ -145,7 +145,7 @@ fn rpc_record_waits_behind_an_unfinished_list() {
 
     cluster.hosts[0].drains = false;
     let mut request = Vec::new();
-    AnyRequest::Resolve(InstancesOf::default()).encode(2, &mut request);
+    Request::Resolve(InstancesOf::default()).encode(2, &mut request);
     cluster.client_sends(0, READER, &request);
     cluster.client(0, SENDER);
     cluster.request(

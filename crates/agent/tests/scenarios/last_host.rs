@@ -6,7 +6,7 @@ use crate::voters::{CLIENT, ask_on, assert_has, kill, seconds};
 use serde_json::{Value, json};
 use simple_dns::RCODE;
 use villein_core::member::Status;
-use villein_rpc::internal::{AnyRequest, GuardReport};
+use villein_rpc::internal::GuardReport;
 use villein_rpc::request::{Drain, ForceLeave, Lock, StatusOf};
 use villein_rpc::{Request, response};
 
@@ -86,8 +86,7 @@ impl Site {
     fn lead(&mut self) {
         let status = json!({"work": 1, "has_no_quorum": true}).to_string();
         let mut bytes = Vec::new();
-        AnyRequest::GuardReport(GuardReport { name: "vip".into(), status: status.into() })
-            .encode(1, &mut bytes);
+        Request::GuardReport(GuardReport { name: "vip".into(), status: status.into() }).encode(1, &mut bytes);
         self.cluster.local_client(self.last, GUARD);
         self.cluster.client_sends(self.last, GUARD, &bytes);
 
@@ -121,7 +120,7 @@ impl Site {
     }
 
     fn remedies(&mut self) -> String {
-        let request = AnyRequest::Status(StatusOf::default());
+        let request = Request::Status(StatusOf::default());
         let status: response::Status = ask_on(&mut self.cluster, (self.last, CLIENT), &request).unwrap();
         status.faults.iter().map(|fault| fault.remedy.to_string()).collect()
     }

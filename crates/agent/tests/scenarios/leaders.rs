@@ -8,7 +8,7 @@ use villein_agent::io::{Caller, ChildStatus, ConfigFile, Conn, ConnEvent, Printe
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::framing::{Limits, Objects};
-use villein_rpc::internal::{AnyRequest, DismissMoves, GuardReport, MoveDuty, Moved};
+use villein_rpc::internal::{DismissMoves, GuardReport, MoveDuty, Moved};
 use villein_rpc::request::{Drain, Handshake, Lock, LockState, Resume, StatusOf, Stop, Why};
 use villein_rpc::response::{Account, FromReply, Held, LeaseRecord, ResponseHeader, Status};
 
@@ -80,7 +80,7 @@ fn release(cluster: &mut Cluster, at: usize) {
     cluster.pass(SECOND * 2);
 }
 
-fn send(cluster: &mut Cluster, at: usize, conn: u64, request: &AnyRequest) {
+fn send(cluster: &mut Cluster, at: usize, conn: u64, request: &Request) {
     let mut bytes = Vec::new();
     request.encode(1, &mut bytes);
     cluster.take(at, conn);
@@ -92,7 +92,7 @@ fn report(cluster: &mut Cluster, at: usize, status: &str) {
         cluster,
         at,
         GUARD,
-        &AnyRequest::GuardReport(GuardReport { name: "vip".into(), status: status.into() }),
+        &Request::GuardReport(GuardReport { name: "vip".into(), status: status.into() }),
     );
 }
 
@@ -111,13 +111,13 @@ fn reply<T: FromReply>(cluster: &mut Cluster, at: usize) -> Result<T, String> {
 }
 
 fn history(cluster: &mut Cluster, at: usize) -> Vec<String> {
-    send(cluster, at, OPERATOR, &AnyRequest::Why(Why { node: "vip".into() }));
+    send(cluster, at, OPERATOR, &Request::Why(Why { node: "vip".into() }));
     let account: Account = reply(cluster, at).expect("it is answered");
     account.traces.iter().map(|trace| trace.what.to_string()).collect()
 }
 
 fn status(cluster: &mut Cluster, at: usize) -> Status {
-    send(cluster, at, OPERATOR, &AnyRequest::Status(StatusOf::default()));
+    send(cluster, at, OPERATOR, &Request::Status(StatusOf::default()));
     reply(cluster, at).expect("it is answered")
 }
 
@@ -330,7 +330,7 @@ fn dismissed_failovers_count_on_no_host_and_later_ones_do() {
             request(&mut cluster, 0, vip());
         }
         assert_eq!(problems(&mut cluster, "moves").len(), 1);
-        send(&mut cluster, 2, OPERATOR, &AnyRequest::DismissMoves(DismissMoves { name: "vip".into() }));
+        send(&mut cluster, 2, OPERATOR, &Request::DismissMoves(DismissMoves { name: "vip".into() }));
         cluster.pass(SECOND);
     }
     assert!(problems(&mut cluster, "moves").is_empty());
@@ -364,7 +364,7 @@ fn impossible_move_is_refused_with_the_reason() {
         ("vip", "n9", "no member is named 'n9'"),
         ("vip", "old", "old runs Serf or a release before 0.5"),
     ] {
-        send(&mut cluster, 2, OPERATOR, &AnyRequest::MoveDuty(MoveDuty { name: name.into(), to: to.into() }));
+        send(&mut cluster, 2, OPERATOR, &Request::MoveDuty(MoveDuty { name: name.into(), to: to.into() }));
         let refusal = reply::<Moved>(&mut cluster, 2).expect_err(why);
         assert!(refusal.starts_with(why), "{refusal}");
     }
@@ -374,7 +374,7 @@ fn impossible_move_is_refused_with_the_reason() {
 fn move_waits_until_the_target_leads_or_times_out() {
     let mut cluster = running();
     report(&mut cluster, 1, r#"{"work": 1}"#);
-    let request = AnyRequest::MoveDuty(MoveDuty { name: "vip".into(), to: "".into() });
+    let request = Request::MoveDuty(MoveDuty { name: "vip".into(), to: "".into() });
     send(&mut cluster, 2, OPERATOR, &request);
     cluster.pass(SECOND * 71);
     assert!(
@@ -394,7 +394,7 @@ fn connect_user(cluster: &mut Cluster) {
 }
 
 /// All that the user is sent after a request.
-fn as_user(cluster: &mut Cluster, request: &AnyRequest) -> String {
+fn as_user(cluster: &mut Cluster, request: &Request) -> String {
     send(cluster, 2, USER, request);
     cluster.pass(SECOND * 2);
     String::from_utf8_lossy(&cluster.take(2, USER)).into_owned()
@@ -409,17 +409,17 @@ fn ordinary_user_cannot_act_as_the_guard_of_a_duty() {
     let mut cluster = running();
     connect_user(&mut cluster);
     for request in [
-        AnyRequest::Lock(lock("vip")),
-        AnyRequest::Lock(Lock { duty: 1, ..lock("other") }),
-        AnyRequest::LockState(LockState { name: "vip".into(), ..LockState::default() }),
-        AnyRequest::LockState(LockState { name: "other".into(), duty: 1, ..LockState::default() }),
-        AnyRequest::GuardReport(GuardReport { name: "vip".into(), status: "{}".into() }),
+        Request::Lock(lock("vip")),
+        Request::Lock(Lock { duty: 1, ..lock("other") }),
+        Request::LockState(LockState { name: "vip".into(), ..LockState::default() }),
+        Request::LockState(LockState { name: "other".into(), duty: 1, ..LockState::default() }),
+        Request::GuardReport(GuardReport { name: "vip".into(), status: "{}".into() }),
     ] {
         let answer = as_user(&mut cluster, &request);
         assert!(answer.contains("permission denied: this lease belongs to a duty"), "{request:?}: {answer}");
     }
     assert!(!String::from_utf8_lossy(&cluster.take(0, GUARD)).contains("preempted"));
-    assert!(as_user(&mut cluster, &AnyRequest::Lock(lock("backup"))).contains("held"));
+    assert!(as_user(&mut cluster, &Request::Lock(lock("backup"))).contains("held"));
 }
 
 #[test]
@@ -428,14 +428,14 @@ fn name_of_a_duty_stays_reserved_without_a_leader() {
     request(&mut cluster, 0, vip());
     release(&mut cluster, 0);
     connect_user(&mut cluster);
-    assert!(as_user(&mut cluster, &AnyRequest::Lock(lock("vip"))).contains("permission denied"));
+    assert!(as_user(&mut cluster, &Request::Lock(lock("vip"))).contains("permission denied"));
 }
 
 #[test]
 fn ordinary_users_earlier_lock_is_revoked_once_the_duty_is_known() {
     let mut cluster = idle();
     connect_user(&mut cluster);
-    assert!(as_user(&mut cluster, &AnyRequest::Lock(Lock { at_most: 2, ..lock("vip") })).contains("held"));
+    assert!(as_user(&mut cluster, &Request::Lock(Lock { at_most: 2, ..lock("vip") })).contains("held"));
     request(&mut cluster, 0, Lock { at_most: 2, ..vip() });
     cluster.pass(SECOND * 10);
     assert!(String::from_utf8_lossy(&cluster.take(2, USER)).contains("vip is now the name of a duty"));

@@ -11,7 +11,7 @@ use villein_agent::internal::io::Input;
 use villein_agent::io::{ConfigFile, Signal};
 use villein_core::time::Duration;
 use villein_rpc::Request;
-use villein_rpc::internal::{AnyRequest, AwaitDrain};
+use villein_rpc::internal::AwaitDrain;
 use villein_rpc::request::Drain;
 use villein_rpc::response::Finding;
 
@@ -120,7 +120,7 @@ impl Site {
     fn blockers(&mut self) -> String {
         let request = AwaitDrain { timeout: seconds(2).as_nanos() as u64, ..AwaitDrain::default() };
         let found: Vec<Finding> =
-            ask_on(&mut self.cluster, (self.at, CLIENT), &AnyRequest::AwaitDrain(request)).unwrap();
+            ask_on(&mut self.cluster, (self.at, CLIENT), &Request::AwaitDrain(request)).unwrap();
         found.iter().map(|one| one.what.to_string()).collect::<Vec<_>>().join("\n")
     }
 

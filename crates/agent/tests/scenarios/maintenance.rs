@@ -6,9 +6,7 @@ use crate::voters::{CLIENT, ask_on, assert_has, change, initialized, kill, probl
 use serde_json::json;
 use villein_core::time::Duration;
 use villein_rpc::Request;
-use villein_rpc::internal::{
-    AnyRequest, AwaitDrain, ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent,
-};
+use villein_rpc::internal::{AwaitDrain, ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent};
 use villein_rpc::request::{Drain, ForceLeave, TagChange};
 use villein_rpc::response::Finding;
 
@@ -35,7 +33,7 @@ fn drain(cluster: &mut Cluster, at: usize, timeout: Duration) -> (Duration, Stri
         timeout: timeout.as_nanos() as u64,
         ..AwaitDrain::default()
     };
-    let found: Vec<Finding> = ask_on(cluster, (at, CLIENT), &AnyRequest::AwaitDrain(barrier)).unwrap();
+    let found: Vec<Finding> = ask_on(cluster, (at, CLIENT), &Request::AwaitDrain(barrier)).unwrap();
     (
         cluster.now.since(began),
         found.iter().map(|one| format!("{}: {}", one.weight, one.what)).collect::<Vec<_>>().join("; "),
@@ -43,11 +41,11 @@ fn drain(cluster: &mut Cluster, at: usize, timeout: Duration) -> (Duration, Stri
 }
 
 fn margin(cluster: &mut Cluster, at: usize, intent: &str, reserves: bool) -> Margin {
-    ask_on(cluster, (at, CLIENT), &AnyRequest::Margin(MarginFor { intent: intent.into(), reserves })).unwrap()
+    ask_on(cluster, (at, CLIENT), &Request::Margin(MarginFor { intent: intent.into(), reserves })).unwrap()
 }
 
 fn listing(cluster: &mut Cluster, at: usize) -> Voters {
-    ask_on(cluster, (at, CLIENT), &AnyRequest::Voters).unwrap()
+    ask_on(cluster, (at, CLIENT), &Request::Voters).unwrap()
 }
 
 /// The names of the voters, and those of learners in parentheses.
@@ -84,7 +82,7 @@ fn drain_waits_for_a_template_that_lacks_its_key_only_if_that_may_name_hosts() {
         let cluster = &mut initialized(&[json!({}), load_balancer(template), json!({"voter": false})]);
         let barrier = AwaitDrain { timeout: seconds(5).as_nanos() as u64, ..AwaitDrain::default() };
         perform(cluster, 2, &Request::Drain(Drain::default()));
-        let found: Vec<Finding> = ask_on(cluster, (2, CLIENT), &AnyRequest::AwaitDrain(barrier)).unwrap();
+        let found: Vec<Finding> = ask_on(cluster, (2, CLIENT), &Request::AwaitDrain(barrier)).unwrap();
         assert_eq!(
             found.iter().any(|one| one.what.to_string().contains("/lb")),
             is_awaited,
@@ -244,7 +242,7 @@ fn recovery_with_a_newer_unowned_log_needs_its_source_named() {
     let mut recover_from = |source: &str, is_confirmed| {
         let names = vec!["n1".into(), "n2".into()];
         let request = ChangeVoters { action: "recover".into(), names, is_confirmed, source: source.into() };
-        ask_on::<VotersChanged>(&mut cluster, (owner, CLIENT), &AnyRequest::ChangeVoters(request))
+        ask_on::<VotersChanged>(&mut cluster, (owner, CLIENT), &Request::ChangeVoters(request))
     };
     assert_has(&recover_from("n2", true).unwrap_err(), "n2 has reported no log");
     let plan = recover_from("n3", false).unwrap();

@@ -4,7 +4,7 @@ use crate::expulsion::{change_keys, install, keys};
 use crate::lab::cluster::Cluster;
 use crate::voters::{assert_has, change, cluster, initialized, kill, problems, seconds, start, voters};
 use serde_json::{Value, json};
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 
 const OTHER: &str = "YW5vdGhlciBrZXkgMTYgYg==";
 
@@ -44,14 +44,8 @@ fn unencrypted_key_query_changes_no_key() {
 #[test]
 fn host_that_sends_plaintext_reveals_no_key() {
     let mut cluster = cluster(&[round(1), round(2)]);
-    assert_has(
-        &change_keys(&mut cluster, 0, &AnyRequest::ListKeys).unwrap_err(),
-        "would send keys unencrypted",
-    );
-    assert_has(
-        &change_keys(&mut cluster, 1, &AnyRequest::ListKeys).unwrap_err(),
-        "1/2 nodes reported failure",
-    );
+    assert_has(&change_keys(&mut cluster, 0, &Request::ListKeys).unwrap_err(), "would send keys unencrypted");
+    assert_has(&change_keys(&mut cluster, 1, &Request::ListKeys).unwrap_err(), "1/2 nodes reported failure");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde_json::json;
 use villein_agent::internal::io::{CopyState, Input, MountGap, MountedCopy};
 use villein_agent::io::ChildStatus;
 use villein_rpc::Request;
-use villein_rpc::internal::{AnyRequest, AwaitDrain};
+use villein_rpc::internal::AwaitDrain;
 use villein_rpc::request::{Doctor, Drain};
 use villein_rpc::response::Finding;
 
@@ -39,7 +39,7 @@ fn start_drain(cluster: &mut Cluster) {
     cluster.take(0, CLIENT);
 }
 
-fn findings(cluster: &mut Cluster, request: &AnyRequest) -> String {
+fn findings(cluster: &mut Cluster, request: &Request) -> String {
     let found: Vec<Finding> = ask_on(cluster, (0, CLIENT), request).unwrap();
     found.iter().map(|one| format!("{}: {}", one.weight, one.what)).collect::<Vec<_>>().join("\n")
 }
@@ -47,15 +47,12 @@ fn findings(cluster: &mut Cluster, request: &AnyRequest) -> String {
 fn blockers(cluster: &mut Cluster) -> String {
     findings(
         cluster,
-        &AnyRequest::AwaitDrain(AwaitDrain {
-            timeout: seconds(3).as_nanos() as u64,
-            ..AwaitDrain::default()
-        }),
+        &Request::AwaitDrain(AwaitDrain { timeout: seconds(3).as_nanos() as u64, ..AwaitDrain::default() }),
     )
 }
 
 fn doctor(cluster: &mut Cluster) -> String {
-    findings(cluster, &AnyRequest::Doctor(Doctor::default()))
+    findings(cluster, &Request::Doctor(Doctor::default()))
 }
 
 #[test]

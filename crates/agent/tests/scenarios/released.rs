@@ -12,9 +12,9 @@ use villein_agent::internal::io::Input;
 use villein_agent::internal::records::history_file;
 use villein_agent::io::{Conn, ConnEvent};
 use villein_rpc::Request;
-use villein_rpc::internal::{AnyRequest, DrainWithReason, FullAccount};
+use villein_rpc::internal::DrainWithReason;
 use villein_rpc::request::{StatusOf, Why};
-use villein_rpc::response::Status;
+use villein_rpc::response::{Account, Status};
 
 const OPERATOR: u64 = CLIENT + 1;
 
@@ -70,7 +70,7 @@ fn assert_contains(received: &[u8], part: &[u8]) {
 
 /// The items of one list, as the first agent gives them to a command.
 fn list(cluster: &mut Cluster, node: &str, title: &str) -> Vec<String> {
-    let request = AnyRequest::Status(StatusOf { node: node.into(), gone: false });
+    let request = Request::Status(StatusOf { node: node.into(), gone: false });
     let status: Status = ask_on(cluster, (0, CLIENT), &request).expect("all may ask");
     let items = status.lists.iter().filter(|list| list.title == title).flat_map(|list| &list.items);
     items.map(|item| format!("{}: {}", item.name, item.text)).collect()
@@ -122,7 +122,7 @@ fn reasons_of_drains_and_checks_are_sent_and_listed_unchanged() {
     for (name, reason) in [("@blue", "v2; see (reason: none)"), ("", "new disk")] {
         let mut bytes = Vec::new();
         let drain = DrainWithReason { name: name.into(), seconds: 0, reason: reason.into() };
-        AnyRequest::DrainWithReason(drain).encode(1, &mut bytes);
+        Request::DrainWithReason(drain).encode(1, &mut bytes);
         cluster.client_sends(1, OPERATOR, &bytes);
         cluster.pass(seconds(10));
     }
@@ -168,8 +168,8 @@ fn history_file_is_read_and_stored_unchanged() {
     cluster.client(at, CLIENT);
     cluster.pass(seconds(1));
 
-    let request = AnyRequest::Why(Why { node: "web".into() });
-    let account: FullAccount = ask_on(&mut cluster, (at, CLIENT), &request).expect("all may ask");
+    let request = Request::Why(Why { node: "web".into() });
+    let account: Account = ask_on(&mut cluster, (at, CLIENT), &request).expect("all may ask");
     let changes: Vec<String> =
         account.service_changes.iter().map(|change| format!("{}: {}", change.kind, change.what)).collect();
     assert_eq!(

@@ -8,10 +8,9 @@ use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, ConfigFile, Signal};
 use villein_rpc::internal::kv::KvRequest;
-use villein_rpc::internal::{self, AnyRequest as Request};
 use villein_rpc::request::{Auth, Lock, Monitor, StatusOf, Stop, Stream, UserEvent};
 use villein_rpc::response::LeaseRecord;
-use villein_rpc::{Record, Response, Session};
+use villein_rpc::{Record, Request, Response, Session};
 
 const REFUSED: &str = "Authentication required";
 const USER: Caller = Caller::User(1000);
@@ -65,7 +64,7 @@ impl Rpc {
 
     fn send(&mut self, cluster: &mut Cluster, request: &Request) -> u64 {
         let mut bytes = Vec::new();
-        let seq = internal::ask(&mut self.session, request, &mut bytes);
+        let seq = self.session.ask(request, &mut bytes);
         cluster.client_sends(0, self.conn, &bytes);
         seq
     }

@@ -14,7 +14,6 @@ use villein_agent::limits::{
 };
 use villein_core::time::Duration;
 use villein_rpc::framing::Limits;
-use villein_rpc::internal::AnyRequest;
 use villein_rpc::request::{
     CoordinateOf, ForceLeave, Handshake, Join, Key, MemberFilter, Monitor, Query, Respond, Stop, Stream,
     TagChange, UserEvent,
@@ -220,7 +219,7 @@ fn a_client_of_watch_misses_nothing_or_loses_its_connection() {
     let (mut lab, mut watch) = (Lab::new(config), Vec::new());
     lab.client(1);
     lab.client(2);
-    AnyRequest::Watch.encode(5, &mut watch);
+    Request::Watch.encode(5, &mut watch);
     lab.give(Input::Conn { conn: Conn::Rpc(1), event: ConnEvent::Data(&watch) });
     assert!(contains(&lab.take(1), b"member-list"));
     lab.drains = false;

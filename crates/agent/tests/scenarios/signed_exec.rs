@@ -11,10 +11,10 @@ use villein_agent::internal::io::Input;
 use villein_agent::internal::model::ssh::{PublicKey, Signature};
 use villein_agent::io::{ChildStatus, ConfigFile, Printed, Signal};
 use villein_rpc::framing::{Limits, Objects};
-use villein_rpc::internal::{AnyRequest, ExecProof, Register};
+use villein_rpc::internal::{ExecProof, Register};
 use villein_rpc::request::{Drain, Exec, Stop};
 use villein_rpc::response::{ExecEnd, ExecRecord};
-use villein_rpc::{Record, Text};
+use villein_rpc::{Record, Request, Text};
 
 const OPERATOR: u8 = 1;
 const OTHER: u8 = 2;
@@ -63,7 +63,7 @@ fn genuine(nonce: &Nonce) -> Vec<u8> {
     sign(OPERATOR, &request(), nonce, Selector::default()).encode()
 }
 
-fn send(cluster: &mut Cluster, at: usize, seq: u64, request: &AnyRequest) {
+fn send(cluster: &mut Cluster, at: usize, seq: u64, request: &Request) {
     let mut bytes = Vec::new();
     request.encode(seq, &mut bytes);
     cluster.client_sends(at, CLIENT, &bytes);
@@ -81,14 +81,14 @@ fn records(cluster: &mut Cluster) -> Vec<Record> {
 
 #[track_caller]
 fn challenge(cluster: &mut Cluster, exec: Exec) -> Nonce {
-    send(cluster, 0, SEQ, &AnyRequest::ExecSigned(exec));
+    send(cluster, 0, SEQ, &Request::ExecSigned(exec));
     let [Record::Log(nonce)] = &records(cluster)[..] else { panic!("the target sends a nonce") };
     assert!(cluster.hosts[1].programs.is_empty());
     STANDARD.decode(nonce.as_bytes()).expect("it is base64").try_into().expect("it has 32 bytes")
 }
 
 fn prove(cluster: &mut Cluster, proof: Vec<u8>) {
-    send(cluster, 0, SEQ + 1, &AnyRequest::ExecProof(ExecProof { exec: SEQ, proof }));
+    send(cluster, 0, SEQ + 1, &Request::ExecProof(ExecProof { exec: SEQ, proof }));
 }
 
 #[track_caller]
@@ -131,14 +131,14 @@ fn signed_request_runs_and_logs_its_key() {
 #[test]
 fn host_without_keys_asks_for_no_signature() {
     let cluster = &mut cluster(&[json!({}), settings(&[])]);
-    send(cluster, 0, SEQ, &AnyRequest::ExecSigned(request()));
+    send(cluster, 0, SEQ, &Request::ExecSigned(request()));
     assert_runs(cluster);
 }
 
 #[test]
 fn unsigned_request_is_refused_and_logged() {
     let cluster = &mut pair();
-    send(cluster, 0, SEQ, &AnyRequest::Exec(request()));
+    send(cluster, 0, SEQ, &Request::Exec(request()));
     assert_refused(cluster, "runs only signed requests: use 'villein exec -signing-key=PATH'");
     challenge(cluster, request());
     prove(cluster, b"no signature".into());
@@ -213,10 +213,10 @@ fn target_checks_the_selector_against_its_own_state() {
         let cluster = &mut pair();
         let instance =
             Register { name: "sql".into(), port: 5432, check: "none".into(), ..Register::default() };
-        send(cluster, 1, 2, &AnyRequest::Register(instance));
+        send(cluster, 1, 2, &Request::Register(instance));
         cluster.pass(seconds(1));
         if is_drained {
-            send(cluster, 1, 3, &AnyRequest::Drain(Drain::default()));
+            send(cluster, 1, 3, &Request::Drain(Drain::default()));
             cluster.pass(seconds(1));
         }
         let nonce = challenge(cluster, request());
@@ -233,7 +233,7 @@ fn signature_after_expiry_or_stop_starts_nothing() {
         if reason.contains("time") {
             cluster.pass(seconds(31));
         } else {
-            send(cluster, 0, SEQ + 2, &AnyRequest::Stop(Stop { stop: SEQ }));
+            send(cluster, 0, SEQ + 2, &Request::Stop(Stop { stop: SEQ }));
         }
         prove(cluster, genuine(&nonce));
         assert_refused(cluster, reason);
@@ -265,13 +265,13 @@ fn removing_the_last_key_admits_no_member_until_signatures_are_turned_off() {
     for emptied in [settings(&[]), json!({"exec": {"allow": ["cat *"]}})] {
         let cluster = &mut pair();
         reload(cluster, &emptied);
-        for request in [AnyRequest::Exec(request()), AnyRequest::ExecSigned(request())] {
+        for request in [Request::Exec(request()), Request::ExecSigned(request())] {
             send(cluster, 0, SEQ, &request);
             assert_refused(cluster, "set exec.require_signature to false");
         }
 
         reload(cluster, &requiring(false, &[]));
-        send(cluster, 0, SEQ, &AnyRequest::Exec(request()));
+        send(cluster, 0, SEQ, &Request::Exec(request()));
         assert_runs(cluster);
     }
 }
@@ -287,7 +287,7 @@ fn restarted_host_without_keys_admits_no_member_unless_signatures_were_turned_of
         cluster.join(at, 0);
         cluster.pass(seconds(6));
 
-        send(cluster, 0, SEQ, &AnyRequest::Exec(request()));
+        send(cluster, 0, SEQ, &Request::Exec(request()));
         assert_eq!(cluster.hosts[at].programs.len(), started, "{before}");
         assert_eq!(cluster.log_since(at, 0).contains("lists no key"), started == 0, "{before}");
     }
@@ -298,14 +298,14 @@ fn required_signature_needs_no_stored_state() {
     let mut stateless = requiring(true, &[]);
     stateless["snapshot_path"] = Value::Null;
     let cluster = &mut cluster(&[json!({}), stateless]);
-    send(cluster, 0, SEQ, &AnyRequest::Exec(request()));
+    send(cluster, 0, SEQ, &Request::Exec(request()));
     assert_refused(cluster, "lists no key");
 }
 
 #[test]
 fn listed_key_requires_a_signature_despite_the_setting() {
     let cluster = &mut cluster(&[json!({}), requiring(false, &[OPERATOR])]);
-    send(cluster, 0, SEQ, &AnyRequest::Exec(request()));
+    send(cluster, 0, SEQ, &Request::Exec(request()));
     assert_refused(cluster, "runs only signed requests");
 }
 

@@ -4,9 +4,8 @@ use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, cluster, codes, kill, problems, seconds};
 use serde_json::json;
 use villein_rpc::Request;
-use villein_rpc::internal::AnyRequest;
-use villein_rpc::internal::problems::{HostHealth, Status};
 use villein_rpc::request::{Drain, StatusOf};
+use villein_rpc::response::{HostHealth, Status};
 
 const FLOATING: &str = "192.0.2.100";
 /// The address and the place of the load balancer `n4`.
@@ -41,7 +40,7 @@ fn messages(cluster: &Cluster) -> Vec<&String> {
 /// The only site in the status of this agent, as `HEALTH; DUTIES; HOSTS; OBSERVERS`.
 fn results(cluster: &mut Cluster, at: usize) -> String {
     let status: Status =
-        ask_on(cluster, (at, CLIENT), &AnyRequest::Status(StatusOf::default())).expect("all may ask");
+        ask_on(cluster, (at, CLIENT), &Request::Status(StatusOf::default())).expect("all may ask");
     let [site] = &status.sites[..] else { panic!("not one site: {:?}", status.sites) };
     let hosts = |all: &[HostHealth]| {
         all.iter().map(|one| format!("{} {}", one.node, one.health)).collect::<Vec<_>>().join(", ")

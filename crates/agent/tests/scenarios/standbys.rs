@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ChildStatus, ConfigFile, Conn, ConnEvent, Printed, ProcessEnv, Service, Signal};
 use villein_rpc::Request;
-use villein_rpc::internal::problems::Status;
-use villein_rpc::internal::{AnyRequest, GuardReport};
+use villein_rpc::internal::GuardReport;
 use villein_rpc::request::{Drain, ForceLeave, Lock, StatusOf, Stop};
+use villein_rpc::response::Status;
 
 const GUARD: u64 = 2;
 
@@ -83,7 +83,7 @@ impl Site {
         if has_duty {
             let status = json!({"work": 1, "has_no_quorum": self.duty["quorum"] == false}).to_string();
             let mut bytes = Vec::new();
-            AnyRequest::GuardReport(GuardReport { name: "vip".into(), status: status.into() })
+            Request::GuardReport(GuardReport { name: "vip".into(), status: status.into() })
                 .encode(1, &mut bytes);
             cluster.local_client(at, GUARD);
             cluster.client_sends(at, GUARD, &bytes);
@@ -142,7 +142,7 @@ impl Site {
 
     fn status(&mut self, host: u8) -> Status {
         let client = (self.at(host), CLIENT);
-        ask_on(&mut self.cluster, client, &AnyRequest::Status(StatusOf::default())).unwrap()
+        ask_on(&mut self.cluster, client, &Request::Status(StatusOf::default())).unwrap()
     }
 
     /// The hosts for which `status` on this host says that the duty has no standby.
@@ -197,7 +197,7 @@ fn standby_whose_guard_is_frozen_is_missed_until_it_answers() {
         let status =
             json!({"work": 1, "has_no_quorum": site.duty["quorum"] == false, "revision": 2}).to_string();
         let mut report = Vec::new();
-        AnyRequest::GuardReport(GuardReport { name: "vip".into(), status: status.into() })
+        Request::GuardReport(GuardReport { name: "vip".into(), status: status.into() })
             .encode(1, &mut report);
 
         for (silence, is_missed) in [(8, false), (20, true), (6, false)] {

@@ -6,9 +6,10 @@ use crate::voters::{CLIENT, ask_on, assert_has, initialized, kill, problems, sec
 use serde_json::{Value, json};
 use villein_agent::internal::ops::status::json;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::problems::Status;
-use villein_rpc::internal::{AnyRequest, Voters};
+use villein_rpc::Request;
+use villein_rpc::internal::Voters;
 use villein_rpc::request::StatusOf;
+use villein_rpc::response::Status;
 
 /// Three voters, and a load balancer with a key.
 fn site() -> Cluster {
@@ -18,7 +19,7 @@ fn site() -> Cluster {
 }
 
 fn status(cluster: &mut Cluster) -> Value {
-    let status: Status = ask_on(cluster, (3, CLIENT), &AnyRequest::Status(StatusOf::default())).unwrap();
+    let status: Status = ask_on(cluster, (3, CLIENT), &Request::Status(StatusOf::default())).unwrap();
     serde_json::from_str(&json(&status)).unwrap()
 }
 
@@ -30,7 +31,7 @@ fn metrics(cluster: &mut Cluster) -> String {
 
 #[track_caller]
 fn assert_tolerance(cluster: &mut Cluster, expected: i64, words: &str) {
-    let voters: Voters = ask_on(cluster, (3, CLIENT), &AnyRequest::Voters).unwrap();
+    let voters: Voters = ask_on(cluster, (3, CLIENT), &Request::Voters).unwrap();
     assert_eq!(voters.tolerates, expected, "{voters:?}");
     assert_has(&status(cluster)["lists"]["voters"].to_string(), words);
     let metrics = metrics(cluster);
@@ -97,7 +98,7 @@ fn lost_quorum_comes_first_and_has_its_effects() {
     ]);
     kill(cluster, 0);
     kill(cluster, 1);
-    let voters: Voters = ask_on(cluster, (3, CLIENT), &AnyRequest::Voters).unwrap();
+    let voters: Voters = ask_on(cluster, (3, CLIENT), &Request::Voters).unwrap();
     let up: Vec<bool> = voters.voters.iter().map(|voter| voter.why.is_empty()).collect();
     assert_eq!((voters.tolerates, up), (-1, vec![false, false, true]));
     cluster.pass(seconds(40));

@@ -6,7 +6,7 @@ use crate::voters::{CLIENT, ask_on, assert_has, problems, seconds};
 use serde_json::json;
 use villein_agent::internal::io::Input;
 use villein_rpc::Request;
-use villein_rpc::internal::{AnyRequest, AwaitDrain};
+use villein_rpc::internal::AwaitDrain;
 use villein_rpc::request::Drain;
 use villein_rpc::response::Finding;
 
@@ -34,7 +34,7 @@ fn drain(cluster: &mut Cluster) -> String {
     cluster.take(0, CLIENT);
 
     let barrier = AwaitDrain { timeout: seconds(5).as_nanos() as u64, ..AwaitDrain::default() };
-    let found: Vec<Finding> = ask_on(cluster, (0, CLIENT), &AnyRequest::AwaitDrain(barrier)).unwrap();
+    let found: Vec<Finding> = ask_on(cluster, (0, CLIENT), &Request::AwaitDrain(barrier)).unwrap();
     found.iter().map(|one| one.what.to_string()).collect()
 }
 

@@ -5,7 +5,8 @@ use crate::voters::{CLIENT, assert_has, cluster, codes, findings, kill, problems
 use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::ConfigFile;
-use villein_rpc::internal::{AnyRequest, Dismiss};
+use villein_rpc::Request;
+use villein_rpc::internal::Dismiss;
 
 const LOAD_BALANCER: usize = 1;
 
@@ -99,7 +100,7 @@ fn loss_outlasts_a_restart_until_it_is_dismissed() {
     assert_has(&problems(&mut cluster, 0), "bad front: no instance: a generated file on n2 needs it");
 
     let mut bytes = Vec::new();
-    AnyRequest::Dismiss(Dismiss { service: "front".into() }).encode(1, &mut bytes);
+    Request::Dismiss(Dismiss { service: "front".into() }).encode(1, &mut bytes);
     cluster.local_client(0, CLIENT + 1);
     cluster.client_sends(0, CLIENT + 1, &bytes);
     for wait in [6, 700] {
@@ -115,7 +116,7 @@ fn dismissal_outlasts_its_host_and_a_restart_but_not_the_next_instance() {
     assert_eq!(of_services(&mut cluster, 1), "bad service-vanished");
 
     let mut bytes = Vec::new();
-    AnyRequest::Dismiss(Dismiss { service: "web".into() }).encode(1, &mut bytes);
+    Request::Dismiss(Dismiss { service: "web".into() }).encode(1, &mut bytes);
     cluster.local_client(2, CLIENT + 1);
     cluster.client_sends(2, CLIENT + 1, &bytes);
     cluster.pass(seconds(20));

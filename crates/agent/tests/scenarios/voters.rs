@@ -8,10 +8,9 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::framing::{Limits, Objects};
-use villein_rpc::internal::problems::Status as CodedStatus;
-use villein_rpc::internal::{AnyRequest, ChangeVoters, Voters, VotersChanged};
+use villein_rpc::internal::{ChangeVoters, Voters, VotersChanged};
 use villein_rpc::request::{Doctor, ForceLeave, Key, StatusOf};
-use villein_rpc::response::{Finding, FromReply, KeyReport, ResponseHeader, Status};
+use villein_rpc::response::{Finding, FromReply, KeyReport, ResponseHeader, Status as CodedStatus, Status};
 
 pub(crate) const CLIENT: u64 = 1;
 pub(crate) const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
@@ -66,7 +65,7 @@ pub(crate) fn initialized(keys: &[Value]) -> Cluster {
 pub(crate) fn ask_on<T: FromReply>(
     cluster: &mut Cluster,
     (at, conn): (usize, u64),
-    request: &AnyRequest,
+    request: &Request,
 ) -> Result<T, String> {
     let (mut bytes, mut objects) = (Vec::new(), Objects::new(Limits::RESPONSE));
     request.encode(1, &mut bytes);
@@ -95,20 +94,20 @@ pub(crate) fn change(
         is_confirmed: !names.is_empty(),
         ..ChangeVoters::default()
     };
-    ask_on(cluster, (at, CLIENT), &AnyRequest::ChangeVoters(request))
+    ask_on(cluster, (at, CLIENT), &Request::ChangeVoters(request))
 }
 
 /// The names of the voters, once no change is in progress.
 #[track_caller]
 pub(crate) fn voters(cluster: &mut Cluster, at: usize) -> String {
-    let all: Voters = ask_on(cluster, (at, CLIENT), &AnyRequest::Voters).expect("all may list");
+    let all: Voters = ask_on(cluster, (at, CLIENT), &Request::Voters).expect("all may list");
     assert!(all.change.is_empty() && !all.leader.is_empty(), "{all:?}");
     all.voters.iter().map(|voter| voter.node.to_string()).collect::<Vec<_>>().join(" ")
 }
 
 pub(crate) fn problems(cluster: &mut Cluster, at: usize) -> String {
     let status: Status =
-        ask_on(cluster, (at, CLIENT), &AnyRequest::Status(StatusOf::default())).expect("all may ask");
+        ask_on(cluster, (at, CLIENT), &Request::Status(StatusOf::default())).expect("all may ask");
     let lines: Vec<String> = status
         .faults
         .iter()
@@ -120,7 +119,7 @@ pub(crate) fn problems(cluster: &mut Cluster, at: usize) -> String {
 /// The codes of the problems in `status`, each with its severity.
 pub(crate) fn codes(cluster: &mut Cluster, at: usize) -> String {
     let status: CodedStatus =
-        ask_on(cluster, (at, CLIENT), &AnyRequest::Status(StatusOf::default())).expect("all may ask");
+        ask_on(cluster, (at, CLIENT), &Request::Status(StatusOf::default())).expect("all may ask");
     let codes = status.faults.iter().map(|fault| format!("{} {}", fault.weight, fault.code));
     codes.collect::<Vec<_>>().join(", ")
 }
@@ -128,7 +127,7 @@ pub(crate) fn codes(cluster: &mut Cluster, at: usize) -> String {
 /// The findings of `doctor`, one on each line.
 pub(crate) fn findings(cluster: &mut Cluster, at: usize) -> String {
     let found: Vec<Finding> =
-        ask_on(cluster, (at, CLIENT), &AnyRequest::Doctor(Doctor::default())).expect("all may ask");
+        ask_on(cluster, (at, CLIENT), &Request::Doctor(Doctor::default())).expect("all may ask");
     let lines = found.iter().map(|one| format!("{} {}: {} ({})", one.weight, one.node, one.what, one.remedy));
     lines.collect::<Vec<_>>().join("\n")
 }
@@ -244,7 +243,7 @@ fn voters_spread_over_zones_and_skip_hosts_that_opt_out() {
     assert_has(&change(&mut cluster, 1, "set", &["n9"]).unwrap_err(), "'n9' is not a member");
     assert_has(&change(&mut cluster, 1, "recover", &[]).unwrap_err(), "nothing to recover");
     cluster.client_of(1, 2, Caller::User(1000));
-    let request = AnyRequest::ChangeVoters(ChangeVoters { action: "auto".into(), ..ChangeVoters::default() });
+    let request = Request::ChangeVoters(ChangeVoters { action: "auto".into(), ..ChangeVoters::default() });
     assert_has(&ask_on::<VotersChanged>(&mut cluster, (1, 2), &request).unwrap_err(), "permission denied");
 }
 
@@ -301,7 +300,7 @@ fn static_lists_that_block_each_other_name_the_hosts_to_fix() {
 fn doctor_reports_that_a_rotation_is_due_also_after_a_restart() {
     let advice = |cluster: &mut Cluster, at| {
         let findings: Vec<Finding> =
-            ask_on(cluster, (at, CLIENT), &AnyRequest::Doctor(Doctor::default())).expect("all may ask");
+            ask_on(cluster, (at, CLIENT), &Request::Doctor(Doctor::default())).expect("all may ask");
         findings
             .into_iter()
             .find(|finding| finding.remedy == "run 'villein keys -rotate'")
@@ -317,7 +316,7 @@ fn doctor_reports_that_a_rotation_is_due_also_after_a_restart() {
         assert_eq!(advice(cluster, at), Some(weight.into()));
     }
     let key = Key { key: "ZmVkY2JhOTg3NjU0MzIxMA==".into() };
-    for change in [AnyRequest::InstallKey(key.clone()), AnyRequest::UseKey(key)] {
+    for change in [Request::InstallKey(key.clone()), Request::UseKey(key)] {
         ask_on::<KeyReport>(cluster, (at, CLIENT), &change).expect("both members take it");
     }
     assert_eq!(advice(cluster, at), None);
@@ -327,7 +326,7 @@ fn doctor_reports_that_a_rotation_is_due_also_after_a_restart() {
 fn test_of_a_firewalled_host_does_not_spread_to_those_that_relay_it() {
     let cluster = &mut cluster(&vec![json!({}); 6]);
     cluster.hosts[5].is_firewalled = true;
-    let request = AnyRequest::Doctor(Doctor { nodes: vec!["n6".into()] });
+    let request = Request::Doctor(Doctor { nodes: vec!["n6".into()] });
     ask_on::<Vec<Finding>>(cluster, (0, CLIENT), &request).expect("all may ask");
     cluster.pass(seconds(20));
     assert_eq!((1..5).find(|at| cluster.log_since(*at, 0).contains("Remedy")), None);
@@ -341,7 +340,7 @@ fn host_without_tcp_blames_neither_the_quorum_nor_other_hosts() {
         cluster.hosts[at].is_firewalled = true;
     }
     let status: Status =
-        ask_on(cluster, (3, CLIENT), &AnyRequest::Status(StatusOf::default())).expect("all may ask");
+        ask_on(cluster, (3, CLIENT), &Request::Status(StatusOf::default())).expect("all may ask");
     let found: Vec<String> =
         status.faults.iter().map(|fault| format!("{} {}", fault.kind, fault.hosts[0])).collect();
     assert_eq!(found, ["contact n4"], "{status:?}");
@@ -352,7 +351,7 @@ fn doctor_takes_a_late_answer_for_no_firewall() {
     let cluster = &mut cluster(&vec![json!({}); 4]);
     let slow = cluster.id(3);
     cluster.freeze(slow, Duration::from_millis(800));
-    let request = AnyRequest::Doctor(Doctor { nodes: vec!["n4".into()] });
+    let request = Request::Doctor(Doctor { nodes: vec!["n4".into()] });
     let findings: Vec<Finding> = ask_on(cluster, (0, CLIENT), &request).expect("all may ask");
     assert!(findings.iter().all(|finding| finding.weight == "note"), "{findings:?}");
 }

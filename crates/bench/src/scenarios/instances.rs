@@ -10,7 +10,8 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use villein_rpc::internal::{AnyRequest, Register};
+use villein_rpc::Request;
+use villein_rpc::internal::Register;
 use villein_rpc::request::{Handshake, UserEvent, VERSION};
 use villein_sim::statistics::{median, quantile};
 
@@ -56,8 +57,8 @@ pub(super) fn run(run: &Run<'_>, figures: &mut Figures) -> Result<(), String> {
     Ok(())
 }
 
-fn register(slot: usize, id: &str) -> AnyRequest {
-    AnyRequest::Register(Register {
+fn register(slot: usize, id: &str) -> Request {
+    Request::Register(Register {
         name: format!("shop-{slot}").into(),
         id: id.into(),
         port: 32_768 + slot as u64,
@@ -75,7 +76,7 @@ fn measure(size: usize, rounds: usize) -> io::Result<[Vec<f64>; 2]> {
         let id = |slot: usize| format!("shop-{number}-{slot}-blue");
         let mut client = TcpStream::connect(rpc_addr(number))?;
         client.set_nodelay(true)?;
-        send(&mut client, [AnyRequest::Handshake(Handshake { version: VERSION })])?;
+        send(&mut client, [Request::Handshake(Handshake { version: VERSION })])?;
         send(&mut client, (0..INSTANCES).map(|slot| register(slot, &id(slot))))?;
         streams.expect(&id(INSTANCES - 1))?;
         clients.push(client);
@@ -84,7 +85,7 @@ fn measure(size: usize, rounds: usize) -> io::Result<[Vec<f64>; 2]> {
     for number in 0..2 * rounds {
         let mark = format!("release-{number}-blue");
         let request = match number % 2 {
-            0 => AnyRequest::Event(UserEvent {
+            0 => Request::Event(UserEvent {
                 name: "deploy".into(),
                 payload: Some(mark.clone().into()),
                 coalesce: false,
@@ -101,7 +102,7 @@ fn measure(size: usize, rounds: usize) -> io::Result<[Vec<f64>; 2]> {
 }
 
 /// Sends requests. Their few answers stay in the socket's buffer: the streams show whether they have worked.
-fn send(client: &mut TcpStream, requests: impl IntoIterator<Item = AnyRequest>) -> io::Result<()> {
+fn send(client: &mut TcpStream, requests: impl IntoIterator<Item = Request>) -> io::Result<()> {
     let mut bytes = Vec::new();
     for (seq, request) in requests.into_iter().enumerate() {
         request.encode(seq as u64, &mut bytes);

@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 use villein_rpc::Request;
-use villein_rpc::internal::{AnyRequest, Register};
+use villein_rpc::internal::Register;
 use villein_rpc::request::{Stream, UserEvent};
 
 /// The operations with their budgets, at most a tenth above the counts on amd64. A commit that raises one says what the instructions buy.
@@ -98,7 +98,7 @@ impl Subject {
         let mut cluster = Cluster::formed(program, SUBJECT, &[&format!("-dns-addr={{host}}:{DNS_PORT}")])?;
         for (service, agents) in [("web", WEB), ("shop", 0..SUBJECT)] {
             for agent in agents {
-                cluster.lines.call_any(agent, &instance(service, "v0000"))?;
+                cluster.lines.call(agent, &instance(service, "v0000"))?;
             }
         }
         cluster.add_wrapped(|command| callgrind.wrap(&command))?;
@@ -129,7 +129,7 @@ impl Subject {
     /// The agent receives an event, forwards it, shows it to one RPC client, and drops the duplicates.
     fn event(&mut self) -> Result<(), String> {
         let event = UserEvent { name: "deploy".into(), payload: Some(b"1.2.3".to_vec()), coalesce: false };
-        self.spread(0, &AnyRequest::Event(event))?;
+        self.spread(0, &Request::Event(event))?;
         self.cluster.record(Instant::now() + PATIENCE)?.ok_or("the event did not arrive")?;
         Ok(())
     }
@@ -152,11 +152,11 @@ impl Subject {
     }
 
     /// Has another agent spread a message. The subject is suspended meanwhile, so that it always reads all copies at once.
-    fn spread(&mut self, origin: usize, request: &AnyRequest) -> Result<(), String> {
+    fn spread(&mut self, origin: usize, request: &Request) -> Result<(), String> {
         thread::sleep(PACE);
         self.cluster.agents[SUBJECT].freeze()?;
         self.wait_until_asleep(SUBJECT..SUBJECT + 1)?;
-        self.cluster.lines.call_any(origin, request)?;
+        self.cluster.lines.call(origin, request)?;
         self.wait_until_asleep(0..SUBJECT)?;
         self.cluster.agents[SUBJECT].thaw()
     }
@@ -182,8 +182,8 @@ fn domain(service: &str) -> String {
     format!("{service}.service.cluster.internal")
 }
 
-fn instance(service: &str, version: &str) -> AnyRequest {
-    AnyRequest::Register(Register {
+fn instance(service: &str, version: &str) -> Request {
+    Request::Register(Register {
         name: service.into(),
         port: 8080,
         tags: [("version".into(), version.into())].into(),

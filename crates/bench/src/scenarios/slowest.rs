@@ -14,7 +14,8 @@ use std::io::{self, Write};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 use villein_core::rng::Rng;
-use villein_rpc::internal::{AnyRequest, Register};
+use villein_rpc::Request;
+use villein_rpc::internal::Register;
 
 const TARGET_SECONDS: f64 = 0.05;
 
@@ -200,7 +201,7 @@ fn response_cost(site: &Site, listener: &TcpListener, block: &[u8]) -> Outcome<f
 
 fn register(site: &mut Site, instance: Register) -> Outcome {
     let id = format!("i{}", instance.port).into();
-    site.lines.call_any(0, &AnyRequest::Register(Register { id, ..instance }))?;
+    site.lines.call(0, &Request::Register(Register { id, ..instance }))?;
     Ok(())
 }
 

@@ -2,10 +2,10 @@
 
 use villein_agent::internal::client::instances;
 use villein_agent::internal::model::service::Services;
-use villein_rpc::internal::{AnyRequest, HttpsListener, Instances, InstancesOf, Leader, call};
+use villein_rpc::internal::{HttpsListener, Instances, InstancesOf, Leader};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Listing, Member, Stats};
-use villein_rpc::{Client, RpcError, Text};
+use villein_rpc::{Client, Request, RpcError, Text};
 use villein_sorted::internal::StableSort;
 
 /// All that an agent knows of services.
@@ -37,7 +37,7 @@ impl Catalog {
             expelled,
             https,
         } = if stats.contains_key(&b"catalog"[..]) {
-            call(client, &AnyRequest::Instances(InstancesOf { services: services.to_vec() }))?
+            client.call(&Request::Instances(InstancesOf { services: services.to_vec() }))?
         } else {
             let Listing { members, incomplete } = client.members_filtered(MemberFilter::default())?;
             Instances { members, incomplete, ..Instances::default() }

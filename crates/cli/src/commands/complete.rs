@@ -11,7 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use villein_agent::internal::model::problem;
-use villein_rpc::internal::{self, has_extensions};
+use villein_rpc::internal::has_extensions;
 use villein_rpc::{Client, RpcError, Text};
 
 use super::catalog::Catalog;
@@ -64,7 +64,7 @@ fn ask_briefly(rpc: RpcArgs, sources: &'static [Source]) -> Vec<Text> {
         sender.send(known_to_agent(&mut client, sources).ok()?).ok()?;
 
         if sources.contains(&Source::Duties) && has_extensions(&client.stats().ok()?) {
-            let leases = internal::duties(&mut client).ok()?.leases;
+            let leases = client.duties().ok()?.leases;
             sender.send(leases.into_iter().map(|duty| duty.name).collect()).ok()?;
         }
         Some(())

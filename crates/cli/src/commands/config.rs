@@ -13,9 +13,8 @@ use villein_agent::internal::config::values;
 use villein_agent::internal::text::escape;
 use villein_host::internal::fs::files::{ConfigRead, read_config};
 use villein_rpc::internal::config::{ConfigValue, Configuration};
-use villein_rpc::internal::{AnyRequest, call};
 use villein_rpc::response::refusal::UNSUPPORTED_COMMAND;
-use villein_rpc::{Client, ConnectError, RpcError};
+use villein_rpc::{Client, ConnectError, Request, RpcError};
 
 use super::{Failure, Format, Outcome, OwnerCheck, connect, failed, output_format, reach, warn};
 use crate::args::{ConfigArgs, RpcArgs};
@@ -77,7 +76,7 @@ fn is_default_agent_down(rpc: &RpcArgs) -> bool {
 }
 
 fn ask(client: &mut Client) -> Result<Configuration, Failure> {
-    call(client, &AnyRequest::Config).map_err(|error| match error {
+    client.call(&Request::Config).map_err(|error| match error {
         RpcError::Refused(why) if why == UNSUPPORTED_COMMAND => Failure::Message(OLD_AGENT.into()),
         error => failed("Error reading the agent's settings")(error),
     })

@@ -9,8 +9,7 @@ use villein_agent::internal::model::problem::CLUSTER_PREFIX;
 use serde::Serialize;
 use villein_agent::internal::ops::status::severity_name;
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::patient;
-use villein_rpc::internal::problems::{self, Finding};
+use villein_rpc::response::Finding;
 use villein_rpc::{Client, RpcError, Text};
 
 use super::subject::Subject;
@@ -25,7 +24,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     }
 
     let format = output_format(&args.format)?;
-    let mut client = patient(connect_without_secrets(&args.rpc)?);
+    let mut client = connect_without_secrets(&args.rpc)?.patient();
     let asking = "Error querying the agent";
     let (hosts, subjects) = split_names(&mut client, &args.words).map_err(failed(asking))?;
 
@@ -33,7 +32,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     let findings = if hosts.is_empty() && !subjects.is_empty() {
         Vec::new()
     } else {
-        problems::doctor(&mut client, hosts.clone()).map_err(failed(asking))?
+        client.doctor(hosts.clone()).map_err(failed(asking))?
     };
     if !hosts.is_empty() {
         suggest::propose(&mut client, &hosts);

@@ -7,12 +7,9 @@ use villein_agent::internal::client::drain::AddressLoss;
 use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
-use villein_rpc::Client;
-use villein_rpc::internal::{
-    self, AnyRequest, DismissMoves, DutyList, MoveDuty, Moved, move_duty, perform_any, problems,
-};
-use villein_rpc::response::{Duty, VoterState, refusal};
-use villein_rpc::{RpcError, Text};
+use villein_rpc::internal::{DismissMoves, MoveDuty, Moved};
+use villein_rpc::response::{Duties, Duty, VoterState, refusal};
+use villein_rpc::{Client, Request, RpcError, Text};
 
 use super::waiting::Reminder;
 use super::{Failure, Format, Outcome, connect_without_secrets, failed, failed_in_0_6, output_format, warn};
@@ -42,11 +39,12 @@ pub(crate) fn run(args: &DutiesArgs, persona: Persona, out: &mut impl Write) -> 
         return client.ended(name.clone()).map_err(failed("Error releasing the duty"));
     }
     if let Some(name) = &args.dismiss {
-        perform_any(&mut client, &AnyRequest::DismissMoves(DismissMoves { name: name.clone() }))
+        client
+            .perform(&Request::DismissMoves(DismissMoves { name: name.clone() }))
             .map_err(|error| failed_in_0_6("Error dismissing the failovers", error))?;
         return Ok(writeln!(out, "Dismissed the failovers of {}.", escape::line(name))?);
     }
-    let mut duties = internal::duties(&mut client).map_err(failed("Error querying the agent"))?;
+    let mut duties = client.duties().map_err(failed("Error querying the agent"))?;
 
     // A script that lists a duty called "move" must not move another one.
     let is_verb_a_duty = duties.leases.iter().any(|lease| lease.name == MOVE);
@@ -96,7 +94,7 @@ fn run_move(args: &DutiesArgs, name: &Text, extra: &[Text], format: Format, out:
     let _reminder = Reminder::new(move || {
         Some(format!("Waiting for {duty} to stop on its leader, and to start on the next one."))
     });
-    let Moved { from, to } = move_duty(&mut client, request).map_err(|error| match error {
+    let Moved { from, to } = client.move_duty(request).map_err(|error| match error {
         RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
             "The local agent cannot move duties: restart it with Villein 0.5 or later.".into(),
         ),
@@ -118,7 +116,7 @@ fn run_move(args: &DutiesArgs, name: &Text, extra: &[Text], format: Format, out:
 /// The host for a move that keeps the leader's addresses. It is empty if the agent may choose.
 fn choose_successor(client: &mut Client, name: &Text, args: &DutiesArgs) -> Result<Text, Failure> {
     let given = args.to.clone().unwrap_or_default();
-    let duties = internal::duties(client).map_err(failed("Error moving the duty"))?;
+    let duties = client.duties().map_err(failed("Error moving the duty"))?;
 
     // The agent explains a duty that is unknown, or has no leader.
     let Some(duty) = duties.leases.iter().find(|duty| duty.name == *name) else { return Ok(given) };
@@ -133,7 +131,7 @@ fn choose_successor(client: &mut Client, name: &Text, args: &DutiesArgs) -> Resu
 
     let consequence = escape::line(first_loss.consequence().as_bytes()).into_owned();
     let is_allowed = args.force || {
-        let status = problems::status(client, Text::default()).map_err(failed("Error moving the duty"))?;
+        let status = client.status(Text::default()).map_err(failed("Error moving the duty"))?;
         first_loss.is_accepted(&status)
     };
     if !is_allowed {
@@ -144,7 +142,7 @@ fn choose_successor(client: &mut Client, name: &Text, args: &DutiesArgs) -> Resu
     Ok(candidates[0].clone())
 }
 
-fn text(duties: &DutyList, with_voters: bool) -> String {
+fn text(duties: &Duties, with_voters: bool) -> String {
     let list = |names: &[Text]| {
         names.iter().map(|name| escape::line(name).into_owned()).collect::<Vec<_>>().join(", ")
     };
@@ -213,10 +211,10 @@ mod tests {
         };
         let voter =
             |node: &str, why: &str| VoterState { node: node.into(), votes: why.is_empty(), why: why.into() };
-        let duties = DutyList {
+        let duties = Duties {
             leases: vec![duty("backup", &[], &["a"], "x\ny"), duty("vip", &["a", "b"], &["c", "d"], "")],
             voters: vec![voter("a", ""), voter("b", ""), voter("c", "it is gone")],
-            ..DutyList::default()
+            ..Duties::default()
         };
         let expected = "\
 backup  nobody  x\\ny               waiting: a
@@ -227,6 +225,6 @@ Voters: a, b (2 of 3 voting)
 c does not vote: it is gone
 ";
         assert_eq!(text(&duties, true), expected);
-        assert_eq!(text(&DutyList::default(), true), "Voters: none\n");
+        assert_eq!(text(&Duties::default(), true), "Voters: none\n");
     }
 }

@@ -15,10 +15,10 @@ use villein_agent::internal::text::escape;
 use villein_agent::internal::text::secrets::hide_key_as_path;
 use villein_host::internal::fs::path::open_input;
 use villein_host::internal::os_words;
-use villein_rpc::internal::{AnyRequest, Token, perform_any};
+use villein_rpc::internal::Token;
 use villein_rpc::request::{Join, Key, MemberFilter};
 use villein_rpc::response::refusal;
-use villein_rpc::{Client, RpcError, Text};
+use villein_rpc::{Client, Request, RpcError, Text};
 
 /// Longest wait for the next agent, which may itself wait for the network or for a replica.
 const RESTART_TIMEOUT: Duration = Duration::from_mins(1);
@@ -29,12 +29,12 @@ const JOINING: &str = "Error joining the cluster";
 
 /// Gives a lone agent without encryption a new key, and connects to it after its restart. An agent with a key stays as it is.
 pub(super) fn ensure_key(rpc: &RpcArgs) -> Result<Client, Failure> {
-    change(rpc, &AnyRequest::Encrypt(Key { key: keygen::generate()?.into() }), "Error enabling encryption")
+    change(rpc, &Request::Encrypt(Key { key: keygen::generate()?.into() }), "Error enabling encryption")
 }
 
 /// Has the agent leave its cluster and discard the cluster's state, and connects to it after its restart.
 pub(super) fn reset(rpc: &RpcArgs) -> Result<Client, Failure> {
-    change(rpc, &AnyRequest::Reset, "Error resetting this host")
+    change(rpc, &Request::Reset, "Error resetting this host")
 }
 
 /// Joins with the token in a file, and returns when the host is a member.
@@ -43,7 +43,7 @@ pub(super) fn join(rpc: &RpcArgs, path: &Path, further: &[Text], out: &mut impl 
         message(&hide_key_as_path(&format!("Error reading {}: {}", path.display(), os_words(&error)), path))
     })?;
     let token = JoinToken::decode(&text).map_err(|why| message(&format!("{JOINING}: {why}")))?;
-    let mut client = change(rpc, &AnyRequest::JoinToken(Token { token: token.encode().into() }), JOINING)?;
+    let mut client = change(rpc, &Request::JoinToken(Token { token: token.encode().into() }), JOINING)?;
     // The agent joins by itself, but only this request says why that fails.
     let existing: Vec<Text> = token
         .cluster
@@ -110,8 +110,8 @@ pub(super) fn failure(what: &str, error: RpcError) -> Failure {
 }
 
 /// An agent that restarts replies after it has closed its listeners, so a new connection reaches the next one.
-fn change(rpc: &RpcArgs, request: &AnyRequest, what: &str) -> Result<Client, Failure> {
-    perform_any(&mut connect(rpc)?, request).map_err(|error| failure(what, error))?;
+fn change(rpc: &RpcArgs, request: &Request, what: &str) -> Result<Client, Failure> {
+    connect(rpc)?.perform(request).map_err(|error| failure(what, error))?;
     let until = Instant::now() + RESTART_TIMEOUT;
     while Instant::now() < until {
         // The TCP port may open before the Unix socket, and then lack a token that the socket does not need.

@@ -8,10 +8,9 @@ use std::time::{Duration, Instant};
 
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::patient;
-use villein_rpc::internal::{AnyRequest, Expel, Expelled, call};
+use villein_rpc::internal::{Expel, Expelled};
 use villein_rpc::response::refusal;
-use villein_rpc::{Client, RpcError, Text};
+use villein_rpc::{Client, Request, RpcError, Text};
 
 use super::{Failure, Outcome, connect, failed, warn};
 use crate::args::ExpelArgs;
@@ -51,7 +50,7 @@ pub(crate) fn run(args: &ExpelArgs, out: &mut impl Write) -> Outcome {
         is_forced: args.force && step != b"list",
         is_confirmed: args.yes,
     };
-    let reply = ask(&mut patient(connect(&args.rpc)?), request)?;
+    let reply = ask(&mut connect(&args.rpc)?.patient(), request)?;
     if step == b"list" {
         return Ok(out.write_all(rows(&reply).as_bytes())?);
     }
@@ -82,9 +81,9 @@ fn read_key() -> io::Result<Text> {
 
 /// Repeats the request while it waits only for the voters.
 fn ask(client: &mut Client, request: Expel) -> Result<Expelled, Failure> {
-    let (request, began, mut is_shown) = (AnyRequest::Expel(request), Instant::now(), false);
+    let (request, began, mut is_shown) = (Request::Expel(request), Instant::now(), false);
     loop {
-        let reply: Expelled = call(client, &request).map_err(|error| match error {
+        let reply: Expelled = client.call(&request).map_err(|error| match error {
             RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
                 b"Error: the agent is older than Villein 0.6: upgrade and restart it".to_vec(),
             ),

@@ -9,8 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use villein_agent::internal::text::escape;
 use villein_rpc::Text;
 use villein_rpc::internal::is_at_least;
-use villein_rpc::internal::problems::{self, Finding};
-use villein_rpc::response::Member;
+use villein_rpc::response::{Finding, Member};
 
 /// A firewall shows with a few members, and `villein doctor` tests the others.
 const TESTED_MAX: usize = 3;
@@ -78,7 +77,7 @@ fn test(rpc: &RpcArgs, addresses: &[Text]) -> Option<(u16, Vec<Finding>)> {
 
     let port = members.first()?.port;
     let names = members.into_iter().map(|member| member.name).collect();
-    let mut findings = problems::doctor(&mut client, names).ok()?;
+    let mut findings = client.doctor(names).ok()?;
     findings.retain(|finding| BLOCKED.iter().any(|code| finding.code == *code));
     Some((port, findings))
 }

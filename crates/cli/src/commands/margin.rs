@@ -1,12 +1,12 @@
 //! Asks the agent whether the quorum can spare its host (rpc.md 12).
 
-use villein_rpc::internal::{AnyRequest, Margin, MarginFor, call, is_at_least};
-use villein_rpc::{Client, RpcError};
+use villein_rpc::internal::{Margin, MarginFor, is_at_least};
+use villein_rpc::{Client, Request, RpcError};
 
 /// Returns `None` for an agent before release 0.6 or of Serf, which would close the connection.
 pub(super) fn ask(client: &mut Client, intent: &str, reserves: bool) -> Result<Option<Margin>, RpcError> {
     if !is_at_least(&client.stats()?, [0, 6]) {
         return Ok(None);
     }
-    call(client, &AnyRequest::Margin(MarginFor { intent: intent.into(), reserves })).map(Some)
+    client.call(&Request::Margin(MarginFor { intent: intent.into(), reserves })).map(Some)
 }

@@ -4,12 +4,11 @@ use super::waiting::Reminder;
 use super::{Outcome, connect_without_secrets, failed_in_0_6};
 use crate::args::NotifyTestArgs;
 use std::io::Write;
-use villein_rpc::internal::{AnyRequest, perform_any};
+use villein_rpc::Request;
 
 pub(crate) fn run(args: &NotifyTestArgs, out: &mut impl Write) -> Outcome {
     let mut client = connect_without_secrets(&args.rpc)?;
     let _reminder = Reminder::new(|| Some("Waiting for the handlers to exit.".to_owned()));
-    perform_any(&mut client, &AnyRequest::NotifyTest)
-        .map_err(|error| failed_in_0_6("Error sending the test", error))?;
+    client.perform(&Request::NotifyTest).map_err(|error| failed_in_0_6("Error sending the test", error))?;
     Ok(writeln!(out, "This host's handlers of 'problem' have accepted a test message.")?)
 }

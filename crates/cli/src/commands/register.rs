@@ -5,9 +5,9 @@ use std::io::Write;
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::model::remedy::argument;
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::{AnyRequest, Deregister, Register, RegisterCheck, is_at_least, perform_any};
+use villein_rpc::internal::{Deregister, Register, RegisterCheck, is_at_least};
 use villein_rpc::response::{TextMap, refusal};
-use villein_rpc::{RpcError, Text};
+use villein_rpc::{Request, RpcError, Text};
 
 use super::catalog::Catalog;
 use super::{
@@ -67,7 +67,7 @@ pub(crate) fn register(args: &RegisterArgs, out: &mut impl Write) -> Outcome {
         ));
     }
     let replaced = before.and_then(|catalog| replaced_port(&catalog, &request));
-    perform(&args.rpc, &AnyRequest::Register(request), "Error registering the instance")?;
+    perform(&args.rpc, &Request::Register(request), "Error registering the instance")?;
     if let Some(port) = replaced {
         warn(&format!(
             "Warning: this replaces the instance on port {port}. To keep both, give each an -id of its own."
@@ -119,7 +119,7 @@ pub(crate) fn deregister(args: &DeregisterArgs, out: &mut impl Write) -> Outcome
     let emptied = service_of_last_instance(&args.rpc, id);
     perform(
         &args.rpc,
-        &AnyRequest::Deregister(Deregister { id: id.clone() }),
+        &Request::Deregister(Deregister { id: id.clone() }),
         "Error deregistering the instance",
     )
     .map_err(|failure| match (failure, whereabouts(&args.rpc, id)) {
@@ -151,11 +151,11 @@ fn service_of_last_instance(rpc: &RpcArgs, id: &Text) -> Option<Text> {
     (count == 1).then_some(service)
 }
 
-pub(super) fn perform(rpc: &RpcArgs, request: &AnyRequest, context: &'static str) -> Outcome {
+pub(super) fn perform(rpc: &RpcArgs, request: &Request, context: &'static str) -> Outcome {
     // The URL of a check may contain a secret.
     let mut client =
-        if matches!(request, AnyRequest::Register(_)) { connect(rpc) } else { connect_without_secrets(rpc) }?;
-    perform_any(&mut client, request).map_err(|error| match error {
+        if matches!(request, Request::Register(_)) { connect(rpc) } else { connect_without_secrets(rpc) }?;
+    client.perform(request).map_err(|error| match error {
         RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
             format!("{context}: the running agent is too old for this command. Upgrade and restart it.")
                 .into(),

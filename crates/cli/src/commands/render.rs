@@ -181,8 +181,7 @@ fn omit_departed(members: &mut Vec<Member>, args: &RenderArgs) {
     // Serf and releases before 0.3 close the connection at this request. With them every leave counts as final.
     let client =
         members.iter().any(has_left).then(|| connect_quietly_with(&args.rpc, OwnerCheck::ForToken)).flatten();
-    let returning =
-        client.and_then(|mut client| villein_rpc::internal::returning(&mut client).ok()).unwrap_or_default();
+    let returning = client.and_then(|mut client| client.returning().ok()).unwrap_or_default();
     members.retain(|member| !has_left(member) || returning.contains(&member.name));
 }
 

@@ -18,7 +18,7 @@ use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::escape;
 use villein_core::crypto::{Key, RANDOM, newest};
 use villein_rpc::client::KeyAnswer;
-use villein_rpc::internal::{is_at_least, returning};
+use villein_rpc::internal::is_at_least;
 use villein_rpc::{Client, RpcError, Text};
 
 use super::{Failure, Outcome, error_text, failed, warn};
@@ -210,7 +210,7 @@ impl<W: Write> Rotation<'_, W> {
         let failed = || failed("Error retrieving members");
         // In this order, a host whose time is over meanwhile is in one of the two lists.
         let has_status = is_at_least(&self.client.stats().map_err(failed())?, [0, 3]);
-        let returning = if has_status { returning(self.client).map_err(failed())? } else { Vec::new() };
+        let returning = if has_status { self.client.returning().map_err(failed())? } else { Vec::new() };
         let members = self.client.members().map_err(failed())?;
         let gone =
             members.iter().filter(|member| member.status == "failed" || returning.contains(&member.name));

@@ -9,8 +9,8 @@ use villein_agent::internal::model::service::{Health, Instance, ServiceName, is_
 use villein_agent::internal::render::instances::{self, Reasons};
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::suggest::nearest;
-use villein_rpc::Text;
-use villein_rpc::internal::{AnyRequest, Dismiss};
+use villein_rpc::internal::Dismiss;
+use villein_rpc::{Request, Text};
 
 use super::catalog::Catalog;
 use super::{
@@ -115,7 +115,7 @@ fn dismiss(name: &Text, args: &ServicesArgs, out: &mut impl Write) -> Outcome {
         )));
     }
     for service in [name].into_iter().chain(&args.words) {
-        let request = AnyRequest::Dismiss(Dismiss { service: service.clone() });
+        let request = Request::Dismiss(Dismiss { service: service.clone() });
         register::perform(&args.rpc, &request, "Error dismissing the service")?;
         writeln!(out, "Dismissed the service {}.", escape::line(service))?;
     }

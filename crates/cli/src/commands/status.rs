@@ -13,9 +13,7 @@ use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::time_text;
 use villein_agent::io::Clock;
 use villein_core::time::Instant;
-use villein_rpc::internal::patient;
-use villein_rpc::internal::problems::{self, Status, StatusFault};
-use villein_rpc::response::{StatusItem, StatusList, refusal, verdict};
+use villein_rpc::response::{Status, StatusFault, StatusItem, StatusList, refusal, verdict};
 use villein_rpc::{Client, RpcError, Text};
 
 use super::subject::Subject;
@@ -48,7 +46,7 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
 
 /// The status of a member, or of the cluster if `node` is empty. It has codes, whichever release the agent runs.
 pub(super) fn fetch(client: &mut Client, node: Text) -> Result<Status, RpcError> {
-    problems::status(client, node).map(status::with_codes)
+    client.status(node).map(status::with_codes)
 }
 
 /// Returns the exit status: the worst of all that were asked for.
@@ -57,7 +55,7 @@ fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Res
     if args.words.iter().any(|word| word.is_empty()) {
         return Err(b"The member name is empty; is a variable not set?".to_vec().into());
     }
-    let mut client = patient(connect_without_secrets(&args.rpc)?);
+    let mut client = connect_without_secrets(&args.rpc)?.patient();
     let (mut worst, whole) = (0, [Text::default()]);
     for (number, node) in if args.words.is_empty() { &whole[..] } else { &args.words }.iter().enumerate() {
         let status = match fetch(&mut client, node.clone()) {

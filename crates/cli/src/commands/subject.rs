@@ -9,8 +9,7 @@ use villein_agent::internal::model::status_items::title;
 use villein_agent::internal::ops::status::count_problems;
 use villein_agent::internal::text::escape;
 use villein_rpc::internal::has_extensions;
-use villein_rpc::internal::problems::{Finding, Status, StatusFault};
-use villein_rpc::response::{StatusItem, StatusList, Trace, verdict};
+use villein_rpc::response::{Finding, Status, StatusFault, StatusItem, StatusList, Trace, verdict};
 use villein_rpc::{Client, RpcError, Text};
 use villein_sorted::internal::StableSort;
 

@@ -6,7 +6,6 @@ use villein_agent::internal::config::lint::command::quoted;
 use villein_agent::internal::text::escape;
 use villein_core::character::trimmed;
 use villein_core::gotext::quote;
-use villein_rpc::internal::patient;
 use villein_rpc::request::TagChange;
 use villein_rpc::response::TextMap;
 use villein_rpc::{RpcError, Text};
@@ -19,7 +18,7 @@ pub(crate) fn run(args: &TagsArgs, out: &mut impl Write) -> Outcome {
         return Err(Failure::Misuse(None));
     }
     let change = TagChange { tags: tag_map(&args.set)?, delete_tags: args.delete.clone() };
-    let mut client = patient(connect_as_serf(&args.rpc)?);
+    let mut client = connect_as_serf(&args.rpc)?.patient();
     let mut remarks: Vec<String> =
         change.tags.iter().filter_map(|(key, value)| lint_pair(key, value)).collect();
     if !args.delete.is_empty() {

@@ -6,8 +6,8 @@ use crate::args::TokenArgs;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use villein_agent::internal::model::join_token::JoinToken;
-use villein_rpc::Client;
-use villein_rpc::internal::{AnyRequest, Token, call};
+use villein_rpc::internal::Token;
+use villein_rpc::{Client, Request};
 
 const LOCALHOST: &str = "Warning: this token names only localhost, so no other host can join with it. Give this host a private address, \
                          or set \"bind\" to one of its addresses and restart the agent. Then run 'villein token'.";
@@ -37,6 +37,6 @@ fn names_only_localhost(token: &JoinToken) -> bool {
 /// Asks the agent for a join token.
 pub(super) fn fetch(client: &mut Client) -> Result<String, Failure> {
     let reply: Token =
-        call(client, &AnyRequest::Token).map_err(|error| failure("Error creating a join token", error))?;
+        client.call(&Request::Token).map_err(|error| failure("Error creating a join token", error))?;
     Ok(reply.token.to_string())
 }

@@ -13,11 +13,9 @@ use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::{iso_time, time_text};
 use villein_agent::io::Clock;
 use villein_core::time::Instant;
-use villein_rpc::internal::patient;
-use villein_rpc::internal::{self, AnyRequest, FullAccount};
 use villein_rpc::request::Why;
-use villein_rpc::response::Trace;
-use villein_rpc::{Client, RpcError, Text};
+use villein_rpc::response::{Account, Trace};
+use villein_rpc::{Client, Request, RpcError, Text};
 
 use self::service::Explanation;
 use super::{
@@ -28,7 +26,7 @@ use crate::terminal::{Colour, Terminal};
 
 pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
-    let mut client = patient(connect_without_secrets(&args.rpc)?);
+    let mut client = connect_without_secrets(&args.rpc)?.patient();
     let asking = "Error querying the agent";
     if args.words.is_empty() {
         let mut found = client.standouts().map_err(failed(asking))?;
@@ -86,8 +84,8 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
 }
 
 /// What the agent knows about a name.
-pub(super) fn fetch(client: &mut Client, name: &Text) -> Result<FullAccount, RpcError> {
-    internal::call(client, &AnyRequest::Why(Why { node: name.clone() }))
+pub(super) fn fetch(client: &mut Client, name: &Text) -> Result<Account, RpcError> {
+    client.call(&Request::Why(Why { node: name.clone() }))
 }
 
 /// Message for stderr. A script sees the exit status and no output.
@@ -99,8 +97,8 @@ fn clock(trace: &Trace) -> Clock {
     Clock { now: Instant::ORIGIN, unix_seconds: trace.at, offset_seconds: trace.offset }
 }
 
-fn text(account: &FullAccount, terminal: Option<Terminal>) -> String {
-    let FullAccount { failures, node, status, traces, addresses, .. } = account;
+fn text(account: &Account, terminal: Option<Terminal>) -> String {
+    let Account { failures, node, status, traces, addresses, .. } = account;
     let colour = (*status == "failed").then_some(Colour::Bad);
     let status = if status.is_empty() { "not a member" } else { &escape::line(status) };
     let status = terminal.map_or_else(|| status.to_owned(), |terminal| terminal.paint(status, colour));
@@ -133,7 +131,7 @@ fn trace_json(trace: &Trace) -> serde_json::Value {
     })
 }
 
-fn json(account: &FullAccount) -> String {
+fn json(account: &Account) -> String {
     #[derive(Serialize)]
     struct Story {
         node: String,
@@ -166,12 +164,12 @@ mod tests {
             offset: 3600,
             what: "suspected it".into(),
         };
-        let account = FullAccount {
+        let account = Account {
             failures: 2,
             node: "web3".into(),
             status: "failed".into(),
             traces: vec![trace],
-            ..FullAccount::default()
+            ..Account::default()
         };
         let expected = "web3 is failed; marked as failed 2 times in the last day.\n\
                         2023/11/14 23:13:20  a\\nb suspected it\n";

@@ -14,13 +14,14 @@ const EXTENSIONS: u32 = 9;
 /// Time for the handshake of that second connection.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Has the client wait up to ten times its reply timeout, for as long as the agent serves other connections.
-pub fn patient(mut client: Client) -> Client {
-    client.extensions = EXTENSIONS;
-    client
-}
-
 impl Client {
+    /// Has the client wait up to ten times its reply timeout, for as long as the agent serves other connections.
+    #[must_use]
+    pub fn patient(mut self) -> Client {
+        self.extensions = EXTENSIONS;
+        self
+    }
+
     pub(super) fn await_answer_patiently(&mut self, mut wait: Wait) -> Result<Text, RpcError> {
         let step = wait.limit.unwrap_or_default();
         for _ in 0..self.extensions {

@@ -8,22 +8,32 @@ use std::time::Duration;
 impl Client {
     /// Drains the agent's host or ends its drain. Returns once the agent has announced the change.
     pub fn drain(&mut self, drain: Drain) -> Result<(), RpcError> {
-        self.call(&Request::Drain(drain), None)
+        self.call_within(&Request::Drain(drain), None)
     }
 
     /// The same for one service of the host.
     pub fn drain_service(&mut self, drain: DrainService) -> Result<(), RpcError> {
-        self.call(&Request::DrainService(drain), None)
+        self.call_within(&Request::DrainService(drain), None)
     }
 
     /// Waits until all members have applied the host's drain state. Returns what is still blocking at the timeout.
     pub fn heed(&mut self, heed: Heed) -> Result<Vec<Finding>, RpcError> {
         let more = Duration::from_nanos(heed.timeout);
-        self.call(&Request::Heed(heed), self.reply_timeout.map(|limit| limit.saturating_add(more)))
+        self.call_within(&Request::Heed(heed), self.reply_timeout.map(|limit| limit.saturating_add(more)))
+    }
+
+    /// Like [`Client::heed`], but the findings also have notes, which are no failure. Those with the weight `note` name
+    /// readers that the drain has stopped waiting for. See [`unasked`](crate::internal::unasked) for the others.
+    pub fn await_drain(&mut self, barrier: Heed) -> Result<Vec<Finding>, RpcError> {
+        let more = Duration::from_nanos(barrier.timeout);
+        self.call_within(
+            &Request::AwaitDrain(barrier.into()),
+            self.reply_timeout.map(|limit| limit.saturating_add(more)),
+        )
     }
 
     /// Drains the host until its next boot, because the machine is shutting down.
     pub fn retire(&mut self) -> Result<(), RpcError> {
-        self.call(&Request::Retire, None)
+        self.call_within(&Request::Retire, None)
     }
 }

@@ -1,7 +1,7 @@
 //! The request `kv` and its reply. Their `Debug` shows neither values nor the token.
 
-use super::AnyRequest;
 use crate::client::{Client, RpcError};
+use crate::request::Request;
 use crate::table::records;
 use crate::text::Text;
 use std::fmt;
@@ -118,5 +118,5 @@ impl fmt::Debug for KvReply {
 pub fn call(client: &mut Client, request: KvRequest) -> Result<KvReply, RpcError> {
     // The agent itself gives up after some seconds without a quorum.
     let more = Duration::from_nanos(request.wait) + Duration::from_secs(10);
-    client.call(&AnyRequest::Kv(request), client.reply_timeout.map(|limit| limit.saturating_add(more)))
+    client.call_within(&Request::Kv(request), client.reply_timeout.map(|limit| limit.saturating_add(more)))
 }

@@ -56,13 +56,14 @@ pub fn split(record: &[u8], keys: &[&str]) -> Vec<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::internal::{AnyReply, Instances};
+    use crate::internal::Instances;
+    use crate::response::Reply;
 
     #[test]
     fn parts_with_their_lists_are_the_whole_reply() {
         let encoded = |body: Instances| {
             let mut bytes = Vec::new();
-            AnyReply::Instances(body).encode(&mut bytes);
+            Reply::Instances(body).encode(&mut bytes);
             bytes
         };
         // A text that looks like a key must not be taken for one.

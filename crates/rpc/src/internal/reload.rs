@@ -1,7 +1,7 @@
 //! The request `reload`, and its reply (rpc.md 10.8).
 
-use super::AnyRequest;
 use crate::client::{Client, RpcError};
+use crate::request::Request;
 use crate::response::{DecodeError, FromReply};
 use crate::table::records;
 use crate::text::Text;
@@ -171,8 +171,8 @@ pub fn call(
     flags: Reload,
     mut on_progress: impl FnMut(Progress),
 ) -> Result<ReloadReport, RpcError> {
-    let request = AnyRequest::Reload(Reload { wants_progress: true, ..flags });
-    let mut reply = client.call(&request, Some(WAIT_WITHOUT_PROGRESS))?;
+    let request = Request::Reload(Reload { wants_progress: true, ..flags });
+    let mut reply = client.call_within(&request, Some(WAIT_WITHOUT_PROGRESS))?;
     loop {
         match reply {
             ReloadReply::Interim(progress) => on_progress(progress),

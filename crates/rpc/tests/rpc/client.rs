@@ -188,7 +188,7 @@ fn patient_client_waits_only_while_the_agent_serves_other_connections() {
             first
         });
 
-        let mut client = villein_rpc::internal::patient(Client::connect(&addr, None).expect("a session"));
+        let mut client = Client::connect(&addr, None).expect("a session").patient();
         client.set_reply_timeout(Some(Duration::from_secs(1)));
         let result = client.tags(villein_rpc::request::TagChange::default());
         assert!(
@@ -367,27 +367,7 @@ fn lease_client(answers: Vec<Vec<Record>>) -> Client {
 }
 
 #[test]
-fn lease_client_of_0_2_0_sees_refused_and_waiting() {
-    let why = Text::from("web1 holds it");
-    for (wait, expected) in [(false, LeaseRecord::Refused(why.clone())), (true, LeaseRecord::Waiting(why))] {
-        // The second answer keeps the connection open, so only a pending record can end the `wait` below.
-        let mut client = lease_client(vec![vec![taken(wait)], vec![]]);
-        let lease = client.lock(Lock { wait, ..Lock::default() }).expect("it is accepted");
-        let heard = (0..2).find_map(|_| {
-            assert!(client.wait(Duration::from_secs(30)).expect("the agent is there"));
-            match client.next_record().expect("a record") {
-                (seq, Record::Lease(known @ (LeaseRecord::Refused(_) | LeaseRecord::Waiting(_)))) => {
-                    Some((seq, known))
-                }
-                _ => None,
-            }
-        });
-        assert_eq!(heard, Some((lease, expected)));
-    }
-}
-
-#[test]
-fn lease_client_of_0_3_0_sees_taken_and_can_retry() {
+fn lease_client_sees_taken_and_can_retry() {
     let mut client = lease_client(vec![vec![taken(false)], vec![taken(false)], vec![held()]]);
     for expected in [taken(false), taken(false), held()] {
         let lease = client.lock(Lock::default()).expect("it is accepted");
@@ -396,38 +376,11 @@ fn lease_client_of_0_3_0_sees_taken_and_can_retry() {
 }
 
 #[test]
-fn lease_follow_up_precedes_later_records() {
+fn waiting_lease_client_gets_each_record_once() {
     let mut client = lease_client(vec![vec![taken(true), held()]]);
-    client.lock(Lock { wait: true, ..Lock::default() }).expect("it is accepted");
-    let records: Vec<Record> = (0..3).map(|_| client.next_record().expect("a record").1).collect();
-    assert_eq!(records, [taken(true), Record::Lease(LeaseRecord::Waiting("web1 holds it".into())), held()]);
-}
-
-#[test]
-fn cancelled_lease_request_has_no_follow_up() {
-    for cancel in [Client::give_back, Client::stop] {
-        let mut client = lease_client(vec![vec![taken(true)], vec![]]);
-        let lease = client.lock(Lock { wait: true, ..Lock::default() }).expect("it is accepted");
-        assert_eq!(client.next_record().expect("a record"), (lease, taken(true)));
-        cancel(&mut client, lease).expect("it is accepted");
-        assert!(matches!(client.next_record(), Err(RpcError::Closed)));
+    let lease = client.lock(Lock { wait: true, ..Lock::default() }).expect("it is accepted");
+    for expected in [taken(true), held()] {
+        assert!(client.wait(Duration::from_secs(30)).expect("the agent is there"));
+        assert_eq!(client.next_record().expect("a record"), (lease, expected));
     }
-}
-
-#[test]
-fn filtered_members_work_as_vector_of_0_1_0() {
-    let (addr, thread) = agent(|mut agent| {
-        agent.handshake();
-        agent.expect(2, "members-filtered");
-        agent.reply(2, "", &Reply::Members(vec![member("beta"), member("alpha")]));
-    });
-    let mut client = Client::connect(&addr, None).expect("a session");
-    let mut members = client.members_filtered(MemberFilter::default()).expect("members");
-    members.sort_by(|a, b| a.name.cmp(&b.name));
-    let sorted = [member("alpha"), member("beta")];
-    assert_eq!((members.len(), &members[0]), (2, &sorted[0]));
-    assert!(sorted.iter().eq(&members));
-    assert_eq!(members.clone().into_iter().collect::<Vec<Member>>(), sorted);
-    assert_eq!(Vec::from(members), sorted);
-    thread.join().expect("the script ran");
 }

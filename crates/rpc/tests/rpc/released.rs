@@ -1,21 +1,21 @@
 //! The requests and replies that releases 0.6.0 to 0.9.0 have added. During an upgrade, a command and its agent are of different releases.
 
 use std::fmt::Debug;
-use villein_rpc::Decoder;
 use villein_rpc::internal::config::{ConfigValue, Configuration};
 use villein_rpc::internal::kv::{self, KvOp, KvReply, KvRequest};
-use villein_rpc::internal::problems::{
-    Finding, HostHealth, JobStatus, SiteStatus, Status, StatusFault, site_health,
-};
 use villein_rpc::internal::reload::{
     self, Change, CheckRun, FileChange, Harm, Progress, Reload, ReloadReport, SettingChange,
 };
 use villein_rpc::internal::{
-    AnyReply, AnyRequest, ChangeVoters, DismissMoves, DutyAddresses, DutyList, ExecProof, Expel, Expelled,
-    FullAccount, HttpsListener, Instances, Margin, MarginFor, VotersChanged, intent, next_request,
+    ChangeVoters, DismissMoves, ExecProof, Expel, Expelled, HttpsListener, Instances, Margin, MarginFor,
+    VotersChanged, intent,
 };
 use villein_rpc::request::{Doctor, Exec};
-use villein_rpc::response::{FromReply, Trace};
+use villein_rpc::response::{
+    Account, Duties, DutyAddresses, Finding, FromReply, HostHealth, JobStatus, SiteStatus, Status,
+    StatusFault, Trace, site_health,
+};
+use villein_rpc::{Decoder, Reply, Request};
 
 const RELEASED: &str = include_str!("../golden/0.6.0.txt");
 const RELEASED_0_7: &str = include_str!("../golden/0.7.0.txt");
@@ -23,13 +23,13 @@ const RELEASED_0_8: &str = include_str!("../golden/0.8.0.txt");
 const RELEASED_0_9: &str = include_str!("../golden/0.9.0.txt");
 
 /// The line of a request, whose bytes must decode to the same request.
-fn request_line(request: &AnyRequest) -> String {
+fn request_line(request: &Request) -> String {
     let mut bytes = Vec::new();
     request.encode(7, &mut bytes);
 
     let mut decoder = Decoder::new();
     decoder.push(&bytes);
-    let (header, found) = next_request(&mut decoder).expect("it is valid").expect("it is complete");
+    let (header, found) = decoder.next_request().expect("it is valid").expect("it is complete");
     assert_eq!((header.seq, &found), (7, request));
     format!("{} {}", header.command, bytes.escape_ascii())
 }
@@ -37,7 +37,7 @@ fn request_line(request: &AnyRequest) -> String {
 /// The line of a reply, whose bytes must decode to the same body.
 fn reply_line<T: Clone + Debug + FromReply + PartialEq>(
     name: &str,
-    reply: fn(T) -> AnyReply,
+    reply: fn(T) -> Reply,
     body: &T,
 ) -> String {
     let mut bytes = Vec::new();
@@ -77,23 +77,23 @@ fn messages_of_0_6_decode_and_are_sent_unchanged() {
     };
 
     let lines = vec![
-        request_line(&AnyRequest::ExecSigned(exec)),
-        request_line(&AnyRequest::ExecProof(ExecProof { exec: 6, proof: b"\0\xffproof".to_vec() })),
-        request_line(&AnyRequest::Expel(expel)),
-        reply_line("expel", AnyReply::Expelled, &expelled),
-        request_line(&AnyRequest::Margin(MarginFor { intent: intent::DRAIN.into(), reserves: true })),
-        reply_line("margin", AnyReply::Margin, &margin),
-        request_line(&AnyRequest::DismissMoves(DismissMoves { name: "job".into() })),
-        request_line(&AnyRequest::NotifyTest),
+        request_line(&Request::ExecSigned(exec)),
+        request_line(&Request::ExecProof(ExecProof { exec: 6, proof: b"\0\xffproof".to_vec() })),
+        request_line(&Request::Expel(expel)),
+        reply_line("expel", Reply::Expelled, &expelled),
+        request_line(&Request::Margin(MarginFor { intent: intent::DRAIN.into(), reserves: true })),
+        reply_line("margin", Reply::Margin, &margin),
+        request_line(&Request::DismissMoves(DismissMoves { name: "job".into() })),
+        request_line(&Request::NotifyTest),
     ];
     assert_eq!(lines, RELEASED.lines().collect::<Vec<_>>());
 }
 
 #[test]
 fn messages_of_0_7_decode_and_are_sent_unchanged() {
-    let audit = AnyRequest::Audit(Doctor { nodes: vec!["b".into()] });
+    let audit = Request::Audit(Doctor { nodes: vec!["b".into()] });
     let lines = [
-        vec![request_line(&AnyRequest::Config), config_line(), request_line(&audit)],
+        vec![request_line(&Request::Config), config_line(), request_line(&audit)],
         problem_lines(),
         duty_lines(),
         recovery_lines(),
@@ -117,7 +117,7 @@ fn config_line() -> String {
         pending: vec![value("c")],
         reload_failed: true,
     };
-    reply_line("config", AnyReply::Config, &configuration)
+    reply_line("config", Reply::Config, &configuration)
 }
 
 fn problem_lines() -> Vec<String> {
@@ -151,23 +151,20 @@ fn problem_lines() -> Vec<String> {
         offset: -5,
         ..Status::default()
     };
-    vec![
-        reply_line("audit", AnyReply::Findings, &vec![finding]),
-        reply_line("status", AnyReply::Status, &status),
-    ]
+    vec![reply_line("audit", Reply::Findings, &vec![finding]), reply_line("status", Reply::Status, &status)]
 }
 
 fn duty_lines() -> Vec<String> {
     let addresses =
         vec![DutyAddresses { duty: "www".into(), hosts: vec!["b".into()], ips: vec!["10.0.0.9".into()] }];
-    let duties = DutyList {
+    let duties = Duties {
         without_quorum: vec!["www".into()],
         addresses: addresses.clone(),
         locks: vec!["lock".into()],
-        ..DutyList::default()
+        ..Duties::default()
     };
     let trace = |at| Trace { at, by: "b".into(), kind: "kind".into(), offset: -5, what: "what".into() };
-    let account = FullAccount {
+    let account = Account {
         failures: 1,
         node: "www".into(),
         status: "duty".into(),
@@ -176,10 +173,7 @@ fn duty_lines() -> Vec<String> {
         is_service: true,
         service_changes: vec![trace(3)],
     };
-    vec![
-        reply_line("duties", AnyReply::DutyList, &duties),
-        reply_line("why", AnyReply::FullAccount, &account),
-    ]
+    vec![reply_line("duties", Reply::Duties, &duties), reply_line("why", Reply::Account, &account)]
 }
 
 fn recovery_lines() -> Vec<String> {
@@ -196,8 +190,8 @@ fn recovery_lines() -> Vec<String> {
         ..VotersChanged::default()
     };
     vec![
-        request_line(&AnyRequest::ChangeVoters(request)),
-        reply_line("change-voters", AnyReply::VotersChanged, &reply),
+        request_line(&Request::ChangeVoters(request)),
+        reply_line("change-voters", Reply::VotersChanged, &reply),
     ]
 }
 
@@ -207,7 +201,7 @@ fn instances_line() -> String {
         https: vec![HttpsListener { node: "b".into(), address: "10.0.0.2:7381".into() }],
         ..Instances::default()
     };
-    reply_line("instances", AnyReply::Instances, &instances)
+    reply_line("instances", Reply::Instances, &instances)
 }
 
 #[test]
@@ -215,7 +209,7 @@ fn messages_of_0_8_decode_and_are_sent_unchanged() {
     let fault =
         StatusFault { code: "site-down".into(), explanation: "explanation".into(), ..StatusFault::default() };
     let status = Status { faults: vec![fault], ..Status::default() };
-    let lines = [reload_lines(), kv_lines(), vec![reply_line("status", AnyReply::Status, &status)]];
+    let lines = [reload_lines(), kv_lines(), vec![reply_line("status", Reply::Status, &status)]];
     assert_eq!(lines.concat(), RELEASED_0_8.lines().collect::<Vec<_>>());
 }
 
@@ -267,9 +261,9 @@ fn reload_lines() -> Vec<String> {
         waiting: vec!["waiting".into()],
     };
     vec![
-        request_line(&AnyRequest::Reload(Reload { is_dry_run: true, ..Reload::default() })),
-        request_line(&AnyRequest::Reload(Reload { is_forced: true, ..Reload::default() })),
-        reply_line("reload", AnyReply::Reload, &report),
+        request_line(&Request::Reload(Reload { is_dry_run: true, ..Reload::default() })),
+        request_line(&Request::Reload(Reload { is_forced: true, ..Reload::default() })),
+        reply_line("reload", Reply::Reload, &report),
         // The command recognises this refusal by its text, and then puts the copies where the agent looks for them.
         format!("reload-refusal {}", reload::NEEDS_STAGING),
         format!("reload-staged {}/{}", reload::PRIVATE_COPIES, reload::STAGED),
@@ -284,12 +278,12 @@ fn kv_lines() -> Vec<String> {
             KvOp { verb: "set".into(), key: "secret/a".into(), value: b"\xff".to_vec(), flags: 1, index: 2 };
         let request =
             KvRequest { action: "check".into(), ops: vec![op], mode: mode.into(), ..KvRequest::default() };
-        request_line(&AnyRequest::Kv(request))
+        request_line(&Request::Kv(request))
     };
     let refusal = KvReply { code: kv::code::ENCRYPTED.into(), why: "why".into(), ..KvReply::default() };
 
     let mut lines = Vec::from([EXPORT, IMPORT, FORCE, ENCRYPT].map(request));
-    lines.push(reply_line("kv", AnyReply::Kv, &refusal));
+    lines.push(reply_line("kv", Reply::Kv, &refusal));
     lines
 }
 
@@ -311,9 +305,9 @@ fn progress_lines() -> Vec<String> {
         ..ReloadReport::default()
     };
     vec![
-        request_line(&AnyRequest::Reload(request)),
-        reply_line("reload-interim", AnyReply::ReloadProgress, &progress),
-        reply_line("reload", AnyReply::Reload, &report),
+        request_line(&Request::Reload(request)),
+        reply_line("reload-interim", Reply::ReloadProgress, &progress),
+        reply_line("reload", Reply::Reload, &report),
         // The agent sets this variable for the commands of generated files, and the command sends its value back.
         format!("reload-caller {}", reload::CALLER_VARIABLE),
     ]
@@ -333,5 +327,5 @@ fn sites_line() -> String {
     let job =
         JobStatus { name: "backup".into(), health: "overdue".into(), hosts: vec![host("a", UNHEALTHY)] };
     let status = Status { sites: vec![site], jobs: vec![job], ..Status::default() };
-    reply_line("status", AnyReply::Status, &status)
+    reply_line("status", Reply::Status, &status)
 }

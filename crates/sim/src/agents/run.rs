@@ -11,9 +11,9 @@ use crate::network::HostId;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use villein_agent::limits::STATUS_PAUSE;
 use villein_core::time::Duration;
-use villein_rpc::internal::AnyRequest;
-use villein_rpc::internal::problems::Status;
+use villein_rpc::Request;
 use villein_rpc::request::StatusOf;
+use villein_rpc::response::Status;
 use villein_sorted::internal::SortedMap;
 
 /// Time between two checks of the rules.
@@ -164,7 +164,7 @@ impl Run<'_> {
         loop {
             let conn = self
                 .world
-                .send_plain(observer, &AnyRequest::Status(StatusOf::default()))
+                .send_plain(observer, &Request::Status(StatusOf::default()))
                 .expect("its agent runs");
             self.wait(DELIVERY, |world| !world.is_waiting(conn))?;
             let reply = self.world.env.replies.remove(&conn).expect("status answers in time");

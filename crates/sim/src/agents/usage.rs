@@ -26,7 +26,7 @@ impl Usage {
     pub(super) fn on_request(&mut self, bytes: &[u8]) {
         let mut decoder = Decoder::new();
         decoder.push(bytes);
-        while let Ok(Some((header, _))) = villein_rpc::internal::next_request(&mut decoder) {
+        while let Ok(Some((header, _))) = decoder.next_request() {
             self.commands.insert(header.command.to_string());
         }
     }

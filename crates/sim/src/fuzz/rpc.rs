@@ -5,12 +5,10 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
-use std::fmt::Debug;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Conn, ConnEvent};
 use villein_core::time::Duration;
 use villein_rpc::framing::Limits;
-use villein_rpc::internal::{AnyRequest, next_request};
 use villein_rpc::request::{Handshake, Stream};
 use villein_rpc::{Decoder, FrameError, Objects, Request, RequestHeader, ResponseHeader};
 use villein_sorted::internal::SortedMap;
@@ -28,8 +26,7 @@ const WORDY: usize = 1024;
 pub fn rpc(bytes: &[u8]) {
     let Some((how, bytes)) = bytes.split_first() else { return };
     let length = usize::from(how >> 1) + 1;
-    check_decoding(bytes, length, Decoder::next_request, Request::encode);
-    check_decoding(bytes, length, next_request, AnyRequest::encode);
+    check_decoding(bytes, length);
     let mut agent = agent();
     if how & 1 != 0 {
         greet(&mut agent, STRANGE);
@@ -45,31 +42,23 @@ pub fn rpc(bytes: &[u8]) {
     }
 }
 
-/// Takes the next request from a decoder: one of the released interface, or any.
-type Next<R> = fn(&mut Decoder) -> Result<Option<(RequestHeader, R)>, FrameError>;
-
-fn check_decoding<R: Debug + PartialEq>(
-    bytes: &[u8],
-    length: usize,
-    next: Next<R>,
-    encode: fn(&R, u64, &mut Vec<u8>),
-) {
-    let said = requests(bytes, length, next);
-    assert_eq!(said, requests(bytes, bytes.len().max(1), next));
+fn check_decoding(bytes: &[u8], length: usize) {
+    let said = requests(bytes, length);
+    assert_eq!(said, requests(bytes, bytes.len().max(1)));
     for (header, request) in said.0 {
         let mut again = Vec::new();
-        encode(&request, header.seq, &mut again);
-        assert_eq!(requests(&again, again.len(), next).0, [(header, request)]);
+        request.encode(header.seq, &mut again);
+        assert_eq!(requests(&again, again.len()).0, [(header, request)]);
     }
 }
 
 /// Requests in these bytes when they arrive in pieces of `length`, and the error that ends them.
-fn requests<R>(bytes: &[u8], length: usize, next: Next<R>) -> (Vec<(RequestHeader, R)>, Option<FrameError>) {
+fn requests(bytes: &[u8], length: usize) -> (Vec<(RequestHeader, Request)>, Option<FrameError>) {
     let (mut decoder, mut requests) = (Decoder::new(), Vec::new());
     for piece in bytes.chunks(length) {
         decoder.push(piece);
         loop {
-            match next(&mut decoder) {
+            match decoder.next_request() {
                 Ok(Some(request)) => requests.push(request),
                 Ok(None) => break,
                 Err(why) => return (requests, Some(why)),

@@ -15,7 +15,8 @@ use villein_core::wire::message::{
     Difference, EventSums, Message, PushNode, PushPull, StreamMessage, Summary, View,
 };
 use villein_core::wire::{native, serf as wire};
-use villein_rpc::internal::{AnyRequest, Deregister, InstancesOf, Register};
+use villein_rpc::Request as RpcRequest;
+use villein_rpc::internal::{Deregister, InstancesOf, Register};
 
 /// Name of a target, with one input for it.
 pub type Seed = (&'static str, Vec<u8>);
@@ -263,10 +264,10 @@ fn of_registrations() -> Vec<Seed> {
         let (name, id, ttl) = ("web".into(), "blue".into(), "5s".into());
         let register = Register { name, id, port: 8080, check, address, tags, ttl, ..Register::default() };
         let mut bytes = vec![0x21];
-        AnyRequest::Register(register.clone()).encode(2, &mut bytes);
-        AnyRequest::Instances(InstancesOf { services: vec!["web".into()] }).encode(3, &mut bytes);
-        AnyRequest::Deregister(Deregister { id: "blue".into() }).encode(4, &mut bytes);
-        AnyRequest::Register(register).encode(5, &mut bytes);
+        RpcRequest::Register(register.clone()).encode(2, &mut bytes);
+        RpcRequest::Instances(InstancesOf { services: vec!["web".into()] }).encode(3, &mut bytes);
+        RpcRequest::Deregister(Deregister { id: "blue".into() }).encode(4, &mut bytes);
+        RpcRequest::Register(register).encode(5, &mut bytes);
         ("rpc", bytes)
     };
     let checks = [("/up", ""), ("tcp", "10.0.0.9"), ("none", "fd00::9"), ("", "")];

@@ -5,7 +5,7 @@ use crate::error::Error;
 use std::collections::BTreeMap;
 use std::task::Waker;
 use std::time::Duration;
-use villein_rpc::internal::{self, AnyRequest};
+use villein_rpc::Request;
 use villein_rpc::session::Session;
 
 /// Who gets the reply to a request, and the records that follow it.
@@ -52,8 +52,8 @@ pub(crate) struct Io {
 
 impl Io {
     /// Returns the number of the request.
-    pub(super) fn send(&mut self, request: &AnyRequest, purpose: Purpose) -> u64 {
-        let seq = internal::ask(&mut self.session, request, &mut self.output);
+    pub(super) fn send(&mut self, request: &Request, purpose: Purpose) -> u64 {
+        let seq = self.session.ask(request, &mut self.output);
         self.purposes.insert(seq, purpose);
         self.has_work = true;
         seq

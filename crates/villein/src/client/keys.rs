@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::kv::{self, Entry};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_rpc::internal::kv::KvRequest;
 use villein_rpc::request::Stop;
 
@@ -39,7 +39,7 @@ impl Keys {
     pub(super) fn unwatch(&mut self, id: Id, io: &mut Io) {
         if let Some(seq) = self.0.remove(&id).and_then(|watch| watch.seq) {
             io.purposes.remove(&seq);
-            io.send(&AnyRequest::Stop(Stop { stop: seq }), Purpose::Nobody);
+            io.send(&Request::Stop(Stop { stop: seq }), Purpose::Nobody);
         }
     }
 
@@ -61,7 +61,7 @@ impl Keys {
             }
             match io.is_agent_old.then_some(Error::UnsupportedAgent).or_else(|| io.untrusted.clone()) {
                 Some(error) => watch.on_reply(*id, Err(error), io),
-                None => watch.seq = Some(io.send(&AnyRequest::Kv(watch.request.clone()), Purpose::Keys(*id))),
+                None => watch.seq = Some(io.send(&Request::Kv(watch.request.clone()), Purpose::Keys(*id))),
             }
         }
     }

@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::leader::Leader;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_rpc::response::Duties;
 
 /// Pause between two questions after a hint, and otherwise.
@@ -68,7 +68,7 @@ impl Leaders {
     pub(super) fn on_tick(&mut self, io: &mut Io) {
         if self.deadline(io).is_some_and(|due| due <= io.now) {
             (self.asked_at, self.is_asking, self.has_hint) = (io.now, true, false);
-            io.send(&AnyRequest::Duties, Purpose::Leaders);
+            io.send(&Request::Duties, Purpose::Leaders);
         }
     }
 
@@ -83,7 +83,7 @@ impl Members {
     pub(crate) fn leader(
         &self,
         lease: &str,
-        Duties { leases, voters }: &Duties,
+        Duties { leases, voters, .. }: &Duties,
     ) -> Result<Option<Leader>, Error> {
         let holders = leases.iter().filter(|one| one.name == lease).flat_map(|one| &one.holders);
         let live = holders.filter_map(|holder| {

@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::lease::StopReason;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_rpc::request::{Lock, Resume, Stop};
 use villein_rpc::response::{Held, LeaseRecord};
 
@@ -194,14 +194,13 @@ impl Wanted {
             }
             State::Refused(_) | State::Stopping { .. } => return,
         };
-        self.seq =
-            Some(io.send(&AnyRequest::Lock(Lock { resume, ..self.request.clone() }), Purpose::Lease(id)));
+        self.seq = Some(io.send(&Request::Lock(Lock { resume, ..self.request.clone() }), Purpose::Lease(id)));
     }
 
     fn release(&mut self, io: &mut Io) {
         if let Some(seq) = self.seq.take() {
             io.purposes.remove(&seq);
-            io.send(&AnyRequest::Stop(Stop { stop: seq }), Purpose::Nobody);
+            io.send(&Request::Stop(Stop { stop: seq }), Purpose::Nobody);
         }
     }
 

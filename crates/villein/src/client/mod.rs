@@ -30,11 +30,11 @@ use crate::state::{CloseReason, ConnectionState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::Waker;
 use std::time::Duration;
-use villein_rpc::Record;
-use villein_rpc::internal::{AgentState, AnyRequest, SERVICE_CHANGED, has_extensions, is_at_least};
+use villein_rpc::internal::{AgentState, SERVICE_CHANGED, has_extensions, is_at_least};
 use villein_rpc::request::{Auth, Handshake, VERSION};
 use villein_rpc::response::{LeaseRecord, Stats};
 use villein_rpc::session::Response;
+use villein_rpc::{Record, Request};
 
 /// Longest wait for the last reply of a leave. An agent that works takes a few seconds.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -113,7 +113,7 @@ impl Client {
     /// Begins the greeting on a new connection.
     pub(crate) fn on_connected(&mut self) {
         self.connection += 1;
-        self.io.send(&AnyRequest::Handshake(Handshake { version: VERSION }), Purpose::Greeting);
+        self.io.send(&Request::Handshake(Handshake { version: VERSION }), Purpose::Greeting);
         if !self.options.checks_owner {
             self.authenticate();
         }
@@ -132,9 +132,9 @@ impl Client {
 
     fn authenticate(&mut self) {
         if let Some(token) = &self.options.token {
-            self.io.send(&AnyRequest::Auth(Auth { auth_key: token.as_str().into() }), Purpose::Greeting);
+            self.io.send(&Request::Auth(Auth { auth_key: token.as_str().into() }), Purpose::Greeting);
         }
-        self.io.send(&AnyRequest::Stats, Purpose::Stats);
+        self.io.send(&Request::Stats, Purpose::Stats);
     }
 
     /// Takes bytes from the agent. After `Err`, the driver must drop the connection, and report that error.
@@ -278,7 +278,7 @@ impl Client {
                 self.name = name.map(ToString::to_string).unwrap_or_default();
                 self.io.is_agent_old = !is_at_least(&stats, [0, 5]);
                 self.acknowledge();
-                self.io.send(&AnyRequest::Watch, Purpose::Watch);
+                self.io.send(&Request::Watch, Purpose::Watch);
             }
             Purpose::State => {
                 self.state.on_reply(decode(&reply?)?, self.options.is_embedded, &mut self.io);
@@ -317,7 +317,7 @@ impl Client {
         if self.io.is_agent_old {
             self.state.set(ConnectionState::Connected, &mut self.io);
         } else {
-            self.io.send(&AnyRequest::State(AgentState::default()), Purpose::State);
+            self.io.send(&Request::State(AgentState::default()), Purpose::State);
         }
         self.leases.on_connected(&mut self.io);
         self.services.on_connected(&self.io);
@@ -369,7 +369,7 @@ impl Client {
     /// Shows the host's agent that this process runs. An embedded agent stops together with it.
     fn acknowledge(&mut self) {
         if !self.options.is_embedded && !self.io.is_agent_old {
-            self.io.send(&AnyRequest::Ack, Purpose::Nobody);
+            self.io.send(&Request::Ack, Purpose::Nobody);
         }
     }
 
@@ -378,10 +378,10 @@ impl Client {
         self.services.deregister_all(&mut self.io);
         self.leases.release_all(&mut self.io);
         if self.options.is_embedded {
-            self.io.send(&AnyRequest::Leave, Purpose::Farewell);
+            self.io.send(&Request::Leave, Purpose::Farewell);
         } else if self.io.is_ready {
             // Its reply shows that the agent has handled all earlier requests.
-            self.io.send(&AnyRequest::Stats, Purpose::Farewell);
+            self.io.send(&Request::Stats, Purpose::Farewell);
         } else {
             return self.close(None);
         }

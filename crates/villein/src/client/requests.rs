@@ -5,7 +5,8 @@ use super::{Asked, Client, Id, Phase};
 use crate::error::Error;
 use crate::state::CloseReason;
 use std::time::Duration;
-use villein_rpc::internal::{AnyRequest, Register};
+use villein_rpc::Request;
+use villein_rpc::internal::Register;
 use villein_rpc::request::{Lock, Query, Respond};
 
 /// An agent closes the connection at a much larger request. No valid one comes near.
@@ -27,7 +28,7 @@ impl Client {
     }
 
     /// Makes the place for a reply. Returns whether the request can be sent; if not, the reply is an error.
-    fn expect_reply(&mut self, id: Id, request: &AnyRequest) -> bool {
+    fn expect_reply(&mut self, id: Id, request: &Request) -> bool {
         let mut encoded = Vec::new();
         request.encode(0, &mut encoded);
         let error = match self.phase {
@@ -35,10 +36,8 @@ impl Client {
                 Some(Error::Rejected(format!("the request is far too large: it has {} bytes", encoded.len())))
             }
             Phase::Parting(_) | Phase::Closed(_) => Some(self.state.closed()),
-            _ if self.io.is_agent_old && matches!(request, AnyRequest::Kv(_)) => {
-                Some(Error::UnsupportedAgent)
-            }
-            _ if self.io.is_ready && matches!(request, AnyRequest::Kv(_)) => self.io.untrusted.clone(),
+            _ if self.io.is_agent_old && matches!(request, Request::Kv(_)) => Some(Error::UnsupportedAgent),
+            _ if self.io.is_ready && matches!(request, Request::Kv(_)) => self.io.untrusted.clone(),
             _ => (!self.io.is_ready).then_some(Error::Disconnected),
         };
         let is_possible = error.is_none();
@@ -58,14 +57,14 @@ impl Client {
         self.replies.remove(&id)?
     }
 
-    pub(crate) fn request(&mut self, id: Id, request: &AnyRequest) {
+    pub(crate) fn request(&mut self, id: Id, request: &Request) {
         if self.expect_reply(id, request) {
             self.io.send(request, Purpose::Reply(id));
         }
     }
 
     pub(crate) fn ask(&mut self, id: Id, query: Query) {
-        let request = AnyRequest::Query(query);
+        let request = Request::Query(query);
         if self.expect_reply(id, &request) {
             self.responses.begin(id);
             self.io.send(&request, Purpose::Query(id));
@@ -75,14 +74,14 @@ impl Client {
     pub(crate) fn respond(&mut self, id: Id, asked: &Asked, payload: Vec<u8>) {
         // On another connection, its number would mean another query.
         if asked.connection == self.connection {
-            self.request(id, &AnyRequest::Respond(Respond { id: asked.id, payload: Some(payload) }));
+            self.request(id, &Request::Respond(Respond { id: asked.id, payload: Some(payload) }));
         } else {
             self.replies.insert(id, Some(Err(Error::Disconnected)));
         }
     }
 
     pub(crate) fn register(&mut self, id: Id, request: Register) {
-        if self.expect_reply(id, &AnyRequest::Register(request.clone())) {
+        if self.expect_reply(id, &Request::Register(request.clone())) {
             self.services.register(id, request, &mut self.io);
         }
     }

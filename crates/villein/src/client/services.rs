@@ -9,8 +9,8 @@ use crate::error::Error;
 use crate::service::{self, Instance};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use villein_rpc::Text;
-use villein_rpc::internal::{AnyRequest, Deregister, Register};
+use villein_rpc::internal::{Deregister, Register};
+use villein_rpc::{Request, Text};
 
 /// Time after which the agent removes the instance of a program that has crashed, and the time between two renewals.
 const TTL: &str = "30s";
@@ -114,21 +114,21 @@ impl Services {
     }
 
     /// Stops renewing a registration, and returns the request that removes it.
-    pub(super) fn withdraw(&mut self, id: Id, io: &mut Io) -> Option<AnyRequest> {
+    pub(super) fn withdraw(&mut self, id: Id, io: &mut Io) -> Option<Request> {
         let Registered { request, is_sending, .. } = self.registrations.remove(&id)?;
         if is_sending {
             // The reply to a renewal must not be taken for that to the removal.
             io.purposes.retain(|_, purpose| *purpose != Purpose::Register(id));
         }
         let is_replaced = self.registrations.values().any(|other| other.request.id == request.id);
-        (!is_replaced).then_some(AnyRequest::Deregister(Deregister { id: request.id }))
+        (!is_replaced).then_some(Request::Deregister(Deregister { id: request.id }))
     }
 
     pub(super) fn deregister_all(&mut self, io: &mut Io) {
         for Registered { request, .. } in
             std::mem::take(&mut self.registrations).into_values().filter(|_| io.is_ready).collect::<Vec<_>>()
         {
-            io.send(&AnyRequest::Deregister(Deregister { id: request.id }), Purpose::Nobody);
+            io.send(&Request::Deregister(Deregister { id: request.id }), Purpose::Nobody);
         }
     }
 
@@ -160,7 +160,7 @@ impl Services {
         for (id, one) in &mut self.registrations {
             if !one.is_sending && one.due <= io.now {
                 (one.is_sending, one.due) = (true, io.now + RENEWAL);
-                io.send(&AnyRequest::Register(one.request.clone()), Purpose::Register(*id));
+                io.send(&Request::Register(one.request.clone()), Purpose::Register(*id));
             }
         }
     }

@@ -5,7 +5,8 @@ use super::io::{Io, Purpose};
 use crate::error::Error;
 use crate::state::{CloseReason, ConnectionState};
 use std::collections::BTreeMap;
-use villein_rpc::internal::{AgentState, AnyRequest, state};
+use villein_rpc::Request;
+use villein_rpc::internal::{AgentState, state};
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
@@ -52,6 +53,6 @@ impl State {
             state::NAME_TAKEN if is_embedded => self.reason = Some(CloseReason::NameTaken),
             _ => self.set(ConnectionState::Joining, io),
         }
-        io.send(&AnyRequest::State(reply), Purpose::State);
+        io.send(&Request::State(reply), Purpose::State);
     }
 }

@@ -42,8 +42,8 @@ use villein_core::internal::{earliest, held_members, holds_member_events};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_rpc::internal::{AnyReply, AnyRequest};
 use villein_rpc::request::StatusOf;
+use villein_rpc::{Reply as RpcReply, Request as RpcRequest};
 use villein_sorted::internal::SortedMap;
 
 /// All connections of HTTP clients.
@@ -140,7 +140,7 @@ impl Http {
             }
             Next::AfterStatus(wanted) => {
                 session.doing = Activity::Looking { has_body: request.wants_body(), wanted };
-                let body = AnyRequest::Status(StatusOf::default());
+                let body = RpcRequest::Status(StatusOf::default());
                 cx.emit(Effect::Request(Box::new(crate::cx::request::Request {
                     id,
                     may_change: false,
@@ -285,12 +285,9 @@ impl Http {
                 }
                 _ => Response::new(JSON, status::json(&status).into_bytes()).into(),
             },
-            Outcome::Body(AnyReply::Released(villein_rpc::Reply::Duties(duties))) => {
-                routes::duties(&duties.into(), cx).into()
-            }
-            Outcome::Body(AnyReply::DutyList(list)) => routes::duties(&list, cx).into(),
-            Outcome::Body(AnyReply::Released(villein_rpc::Reply::Stats(stats))) => routes::info(stats).into(),
-            Outcome::Body(AnyReply::Voters(voters)) => routes::voters(&voters).into(),
+            Outcome::Body(RpcReply::Duties(list)) => routes::duties(&list, cx).into(),
+            Outcome::Body(RpcReply::Stats(stats)) => routes::info(stats).into(),
+            Outcome::Body(RpcReply::Voters(voters)) => routes::voters(&voters).into(),
             Outcome::Unavailable(why) => refuse(503, &why).into(),
             Outcome::Done(Ok(())) => Response::new(JSON, b"{}\n".to_vec()).into(),
             Outcome::Unregistered(error, why) => {

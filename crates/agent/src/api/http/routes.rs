@@ -22,10 +22,10 @@ use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
 use villein_core::command::{Command, QueryParams};
 use villein_core::text::Text;
-use villein_rpc::internal::Voters;
-use villein_rpc::internal::{AnyRequest, Deregister, DutyList, Register};
+use villein_rpc::Request as RpcRequest;
+use villein_rpc::internal::{Deregister, Register, Voters};
 use villein_rpc::request::StatusOf;
-use villein_rpc::response::{Stats, Trace};
+use villein_rpc::response::{Duties, Stats, Trace};
 
 /// The web UI as one document, so that it needs no further routes and no token before it can ask for one.
 const PAGE: &str = concat!(
@@ -63,7 +63,7 @@ pub(super) enum Next {
     },
     /// Hand this request to the agent, as an RPC client would.
     Forward {
-        body: AnyRequest,
+        body: RpcRequest,
         may_change: bool,
     },
     /// Collect the status of the cluster, and answer with this part of it.
@@ -157,14 +157,14 @@ pub(super) fn next(
             Some(node) if node.is_empty() => Err("node is empty: omit it for the whole cluster".to_owned()),
             node => {
                 let node = node.cloned().unwrap_or_default();
-                return forward(AnyRequest::Status(StatusOf { node, gone: false }));
+                return forward(RpcRequest::Status(StatusOf { node, gone: false }));
             }
         },
         ["v1", "targets"] => return list(targets::respond(request, lists, cx)),
-        ["v1", "info"] => return forward(AnyRequest::Stats),
-        ["v1", "voters"] => return forward(AnyRequest::Voters),
-        ["v1", "duties"] if cx.lacks_leases() => Ok(duties(&DutyList::default(), cx)),
-        ["v1", "duties"] => return forward(AnyRequest::Duties),
+        ["v1", "info"] => return forward(RpcRequest::Stats),
+        ["v1", "voters"] => return forward(RpcRequest::Voters),
+        ["v1", "duties"] if cx.lacks_leases() => Ok(duties(&Duties::default(), cx)),
+        ["v1", "duties"] => return forward(RpcRequest::Duties),
         ["v1", "releases"] => return Next::AfterStatus(Wanted::Releases),
         ["v1", "coordinates"] => return Next::List(members::coordinates(request, lists, cx).into()),
         ["v1", "events"] => return stream(request),
@@ -210,16 +210,16 @@ fn fire(request: &Request, body: &[u8]) -> Next {
 }
 
 /// The request for `PUT` or `DELETE /v1/instances/ID`.
-fn registration(id: &str, method: Method, body: &[u8]) -> Result<AnyRequest, String> {
+fn registration(id: &str, method: Method, body: &[u8]) -> Result<RpcRequest, String> {
     if method == Method::Delete {
-        return Ok(AnyRequest::Deregister(Deregister { id: id.into() }));
+        return Ok(RpcRequest::Deregister(Deregister { id: id.into() }));
     }
     let json = serde_json::from_slice(body).map_err(|error| format!("the body is not JSON: {error}"))?;
     let request = from_json(&json)?;
     if !request.id.is_empty() && request.id != *id {
         return Err("'id' differs from the ID in the path: leave it out".to_owned());
     }
-    Ok(AnyRequest::Register(Register { id: id.into(), ..request }))
+    Ok(RpcRequest::Register(Register { id: id.into(), ..request }))
 }
 
 fn wrong_method(wanted: Method, path: &[&str]) -> Response {
@@ -260,7 +260,7 @@ fn services(name: Option<&str>, request: &Request, lists: &mut Lists, view: View
     }
 }
 
-pub(super) fn duties(duties: &DutyList, cx: &Cx<'_>) -> Response {
+pub(super) fn duties(duties: &Duties, cx: &Cx<'_>) -> Response {
     let mut body = crate::render::duties::json(duties);
     if let Some(leader) = cx.voters.leader() {
         body["store_leader"] = leader.to_string().into();

@@ -15,10 +15,10 @@ use crate::io::{Caller, Conn, ConnOp};
 use crate::model::account;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_rpc::internal::{AnyReply, AnyRequest as Request, PERMISSION_DENIED};
+use villein_rpc::internal::PERMISSION_DENIED;
 use villein_rpc::request::{Lock, LockState};
 use villein_rpc::response::Joined;
-use villein_rpc::{Reply, ResponseHeader};
+use villein_rpc::{Reply, Request, ResponseHeader};
 
 /// Refusal for a user of this host.
 const USER: &str = "run the command with sudo, or join the group villein";
@@ -162,7 +162,7 @@ impl Session {
         let cause = if acts_as_guard(request, cx) { DUTY_LEASE } else { "" };
         self.respond(
             &ResponseHeader::error(seq, format!("{PERMISSION_DENIED}{cause}{why}")),
-            body.map(AnyReply::from).as_ref(),
+            body.as_ref(),
             cx,
         );
         Outcome::Answered

@@ -28,11 +28,10 @@ use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::{AnyReply, AnyRequest as Request, Instances, Leader, NO_VOTERS};
-use villein_rpc::request::Lock;
-use villein_rpc::request::{self, Query, Respond, TagChange, UserEvent, VERSION};
+use villein_rpc::internal::{Instances, Leader, NO_VOTERS};
+use villein_rpc::request::{self, Lock, Query, Respond, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{incomplete, refusal};
-use villein_rpc::{Reply as Body, ResponseHeader};
+use villein_rpc::{Reply as Body, Request, ResponseHeader};
 
 impl Session {
     /// Handles one request.
@@ -116,7 +115,7 @@ impl Session {
 
             Request::GetCoordinate(body) => {
                 let body = Body::Coordinate(records::of_coordinate(cx.node.coordinate(&body.node)));
-                self.accept(seq, Some(&body.into()), cx)
+                self.accept(seq, Some(&body), cx)
             }
             Request::Unknown(name) => {
                 self.refuse(seq, refusal::UNSUPPORTED_COMMAND, cx);
@@ -139,7 +138,7 @@ impl Session {
         cx.emit(Effect::Request(Box::new(crate::cx::request::Request { id, may_change, body })));
     }
 
-    fn accept(&mut self, seq: u64, body: Option<&AnyReply>, cx: &mut Cx<'_>) -> Outcome {
+    fn accept(&mut self, seq: u64, body: Option<&Body>, cx: &mut Cx<'_>) -> Outcome {
         self.respond(&ResponseHeader::ok(seq), body, cx);
         Outcome::Answered
     }
@@ -209,7 +208,7 @@ impl Session {
                 Outcome::Lists(seq, Wanted::Filtered { request, filter, incomplete: why_incomplete(cx) })
             }
             Err(why) => {
-                self.respond(&ResponseHeader::error(seq, why), Some(&Body::Members(Vec::new()).into()), cx);
+                self.respond(&ResponseHeader::error(seq, why), Some(&Body::Members(Vec::new())), cx);
                 Outcome::BadFilter
             }
         }

@@ -16,10 +16,10 @@ use villein_core::internal::store::kv::{
 };
 use villein_core::text::{Secret, Text};
 use villein_core::time::Duration;
-use villein_rpc::ResponseHeader;
+use villein_rpc::internal::PERMISSION_DENIED;
 use villein_rpc::internal::kv::{KvEntry, KvOp, KvReply, KvRequest, code, mode};
-use villein_rpc::internal::{AnyReply, PERMISSION_DENIED};
 use villein_rpc::response::refusal;
+use villein_rpc::{Reply, ResponseHeader};
 
 /// A request that waits for the store.
 #[derive(Debug)]
@@ -86,7 +86,7 @@ impl Session {
     }
 
     fn answer_kv(&mut self, seq: u64, reply: KvReply, cx: &mut Cx<'_>) -> Outcome {
-        self.respond(&ResponseHeader::ok(seq), Some(&AnyReply::Kv(reply)), cx);
+        self.respond(&ResponseHeader::ok(seq), Some(&Reply::Kv(reply)), cx);
         Outcome::Answered
     }
 

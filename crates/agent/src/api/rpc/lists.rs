@@ -19,7 +19,7 @@ use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::internal::kv::KvReply;
 use villein_rpc::internal::outline::{self, Element, append_list_head};
-use villein_rpc::internal::{AnyReply, Instances, Listed, MEMBER_LIST};
+use villein_rpc::internal::{Instances, Listed, MEMBER_LIST};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{self, Listing, MemberEvent};
 use villein_rpc::{Record, Reply};
@@ -94,14 +94,14 @@ impl Wanted {
         match self {
             Wanted::Members => lists.open(Key::Members, node_inputs, || {
                 let members = Source::Members(cx.node.members().collect(), None);
-                RpcList::new(&encoded(&Reply::Members(Vec::new()).into()), [("Members", members)])
+                RpcList::new(&encoded(&Reply::Members(Vec::new())), [("Members", members)])
             }),
             Wanted::Filtered { request: MemberFilter { name, status, tags }, filter, incomplete } => {
                 let key = Key::Filtered { name, status, tags: tags.into_iter().collect(), incomplete };
                 lists.open(key, node_inputs, || {
                     let rest = Reply::Listing(Listing { members: Vec::new(), incomplete: incomplete.into() });
                     let members = Source::Members(filter.candidates(cx.node), Some(filter));
-                    RpcList::new(&encoded(&rest.into()), [("Members", members)])
+                    RpcList::new(&encoded(&rest), [("Members", members)])
                 })
             }
             Wanted::Watch => lists.open(Key::Watch, [cx.node.changes(), 0], || {
@@ -111,7 +111,7 @@ impl Wanted {
                 RpcList::new(&rest, [("Members", Source::Records(cx.member_cache.records(cx.node)))])
             }),
             Wanted::Instances { services, rest } => {
-                let outline = encoded(&AnyReply::Instances(*rest));
+                let outline = encoded(&Reply::Instances(*rest));
                 let key = Key::Instances { services: services.clone(), outline: outline.clone() };
                 lists.open(key, [cx.changes(), 0], || RpcList::of_catalog(&outline, &services, cx))
             }
@@ -119,7 +119,7 @@ impl Wanted {
                 let snapshot = || {
                     let rest = Instances { incomplete: incomplete.into(), ..Instances::default() };
                     let instances = Source::Resolved(ByService::new(hosts), names(&services));
-                    RpcList::new(&encoded(&AnyReply::Instances(rest)), [("Instances", instances)])
+                    RpcList::new(&encoded(&Reply::Instances(rest)), [("Instances", instances)])
                 };
                 if incomplete.is_empty() {
                     lists.open(Key::Resolved(services.clone()), [cx.services.revision(), 0], snapshot)
@@ -131,7 +131,7 @@ impl Wanted {
             Wanted::Keys(found) => lists.share(
                 |list| matches!(&list.sections[0].source, Source::Keys(other) if Arc::ptr_eq(other, &found)),
                 || {
-                    let rest = AnyReply::Kv(KvReply { index: found.index, ..KvReply::default() });
+                    let rest = Reply::Kv(KvReply { index: found.index, ..KvReply::default() });
                     RpcList::new(&encoded(&rest), [("Entries", Source::Keys(found.clone()))])
                 },
             ),
@@ -298,7 +298,7 @@ fn append(element: &impl Element, step: &mut Step) {
     element.append(&mut step.bytes);
 }
 
-fn encoded(reply: &AnyReply) -> Vec<u8> {
+fn encoded(reply: &Reply) -> Vec<u8> {
     let mut bytes = Vec::new();
     reply.encode(&mut bytes);
     bytes

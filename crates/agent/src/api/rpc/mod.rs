@@ -41,7 +41,6 @@ use villein_core::internal::earliest;
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_rpc::internal::AnyReply;
 use villein_rpc::response::{Joined, QueryAnswer, QueryRecord};
 use villein_rpc::{Record, Reply as Body};
 use villein_sorted::internal::{SortedMap, SortedSet};
@@ -313,11 +312,11 @@ impl Rpc {
                 }
             }
             Response::Status(status) => {
-                self.answer(ticket, Ok(()), Some(&AnyReply::Status((*status).clone())), cx);
+                self.answer(ticket, Ok(()), Some(&Body::Status((*status).clone())), cx);
             }
             Response::Joined(result) => {
                 let num = result.as_ref().map_or(0, |&count| i32::try_from(count).unwrap_or(i32::MAX));
-                self.answer(ticket, result.map(drop), Some(&Body::Joined(Joined { num }).into()), cx);
+                self.answer(ticket, result.map(drop), Some(&Body::Joined(Joined { num })), cx);
             }
             Response::Node(kind, reply) => self.on_reply(ticket, kind, &reply, cx),
             Response::Exec { records, more } => {
@@ -349,12 +348,12 @@ impl Rpc {
         match reply {
             Reply::Failed(why) => {
                 let text = commands::refusal(awaited, why, cx);
-                let body = keys::body_without_answers(awaited).map(AnyReply::from);
+                let body = keys::body_without_answers(awaited);
                 self.answer(ticket, Err(text), body.as_ref(), cx);
             }
             Reply::Keys(report) => {
                 let (outcome, body) = keys::answer(awaited, report);
-                self.answer(ticket, outcome, Some(&body.into()), cx);
+                self.answer(ticket, outcome, Some(&body), cx);
             }
             Reply::QueryStarted { key } => {
                 self.queries.insert(*key, ticket);
@@ -387,13 +386,7 @@ impl Rpc {
         }
     }
 
-    fn answer(
-        &mut self,
-        ticket: Ticket,
-        result: Result<(), String>,
-        body: Option<&AnyReply>,
-        cx: &mut Cx<'_>,
-    ) {
+    fn answer(&mut self, ticket: Ticket, result: Result<(), String>, body: Option<&Body>, cx: &mut Cx<'_>) {
         if let Some(session) = self.sessions.get_mut(&ticket.conn) {
             session.answer_waiting(ticket.seq, result, body, cx);
             self.run(ticket.conn, cx);

@@ -12,9 +12,9 @@ use crate::model::contact::StaleReason;
 use crate::records::View;
 use villein_core::internal::is_gone;
 use villein_core::text::Text;
-use villein_rpc::ResponseHeader;
-use villein_rpc::internal::{AgentState, AnyReply, AnyRequest, state};
+use villein_rpc::internal::{AgentState, state};
 use villein_rpc::response::{Held, LeaseRecord};
+use villein_rpc::{Reply, Request, ResponseHeader};
 use villein_sorted::internal::SortedSet;
 
 /// The part of a session that only clients of release 0.5 or later use.
@@ -48,8 +48,8 @@ impl Program {
     }
 
     /// These requests wait for other hosts, and the program's view must not freeze meanwhile.
-    pub(super) fn may_overtake(&mut self, seq: u64, request: &AnyRequest) -> bool {
-        let is_slow = matches!(request, AnyRequest::Duties | AnyRequest::AwaitDrain(_) | AnyRequest::Join(_));
+    pub(super) fn may_overtake(&mut self, seq: u64, request: &Request) -> bool {
+        let is_slow = matches!(request, Request::Duties | Request::AwaitDrain(_) | Request::Join(_));
         self.is_current && is_slow && self.overtaken.len() < RPC_STREAMS && self.overtaken.insert(seq)
     }
 }
@@ -71,7 +71,7 @@ impl Session {
         if let Some((seq, _)) = self.program.awaits.take_if(|(_, known)| *known != state) {
             self.respond(
                 &ResponseHeader::ok(seq),
-                Some(&AnyReply::State(AgentState { state: state.into() })),
+                Some(&Reply::State(AgentState { state: state.into() })),
                 cx,
             );
         }

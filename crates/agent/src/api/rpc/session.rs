@@ -28,9 +28,8 @@ use villein_core::io::StreamId;
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_rpc::internal::{self, AnyReply};
 use villein_rpc::response::{ExecRecord, LeaseRecord};
-use villein_rpc::{Decoder, Record, ResponseHeader};
+use villein_rpc::{Decoder, Record, Reply, ResponseHeader};
 use villein_sorted::internal::SortedMap;
 
 /// Result of one step of a session.
@@ -164,7 +163,7 @@ impl Session {
 
     /// Bytes that are allocated for them.
     pub(super) fn allocated(&self) -> usize {
-        internal::allocated(&self.decoder)
+        self.decoder.allocated()
     }
 
     pub(super) fn receive(&mut self, bytes: &[u8], now: Instant) {
@@ -193,7 +192,7 @@ impl Session {
         if self.is_busy() {
             return None;
         }
-        match internal::next_request(&mut self.decoder) {
+        match self.decoder.next_request() {
             Err(error) => Some(Outcome::Refused(error.to_string())),
             Ok(Some((header, request))) => Some(self.evaluate(header.seq, request, cx)),
             Ok(None) if self.ended => Some(match self.decoder.finish() {
@@ -237,7 +236,7 @@ impl Session {
         &mut self,
         seq: u64,
         result: Result<(), String>,
-        body: Option<&AnyReply>,
+        body: Option<&Reply>,
         cx: &mut Cx<'_>,
     ) {
         self.end_wait(seq, cx.clock.now);
@@ -248,7 +247,7 @@ impl Session {
     }
 
     /// Writes a response.
-    pub(super) fn respond(&mut self, header: &ResponseHeader, body: Option<&AnyReply>, cx: &mut Cx<'_>) {
+    pub(super) fn respond(&mut self, header: &ResponseHeader, body: Option<&Reply>, cx: &mut Cx<'_>) {
         let mut bytes = Vec::new();
         header.encode(&mut bytes);
         if let Some(body) = body {

@@ -16,7 +16,8 @@ use villein_core::internal::expelled;
 use villein_core::internal::store::are_related;
 use villein_core::member::Status;
 use villein_core::text::Secret;
-use villein_rpc::internal::{AnyReply, Token};
+use villein_rpc::Reply;
+use villein_rpc::internal::Token;
 use villein_sorted::internal::StableSort;
 
 const OTHER_CLUSTER: &str =
@@ -64,7 +65,7 @@ pub(super) fn token(cx: &Cx<'_>) -> Response {
     let members = [cx.node.local_member()].into_iter().chain(members).take(JOIN_TOKEN_ADDRESSES);
     let addresses = members.map(|member| member.socket_addr()).collect();
     let cluster = ClusterRef { store, label: cx.settings.node.label.to_vec(), addresses };
-    Response::Body(AnyReply::Token(Token { token: JoinToken { cluster, key }.encode().into() }))
+    Response::Body(Reply::Token(Token { token: JoinToken { cluster, key }.encode().into() }))
 }
 
 /// Returns what to store, and where; `None` if the change is in force already. `Err` is the message for the operator.

@@ -19,7 +19,8 @@ use villein_core::internal::tracks_leaders;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::{AnyReply, MoveDuty, Moved};
+use villein_rpc::Reply;
+use villein_rpc::internal::{MoveDuty, Moved};
 use villein_sorted::internal::SortedMap;
 
 /// The requests in progress. A connection has at most one, because its client waits for the reply.
@@ -131,7 +132,7 @@ impl Handovers {
                         _ => table.move_to(&term.id).map(|one| &one.from.node),
                     };
                     let moved = Moved { from: from.cloned().unwrap_or_default(), to: to.clone() };
-                    cx.respond(*client, Response::Body(AnyReply::Moved(moved)));
+                    cx.respond(*client, Response::Body(Reply::Moved(moved)));
                 }
                 None if cx.clock.now < *until => {
                     start.pause();

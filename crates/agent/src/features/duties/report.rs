@@ -17,8 +17,8 @@ use villein_core::internal::store::{LeaseStatus, lease_status, uses_other_list};
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::DutyAddresses;
 use villein_rpc::request::Ability;
+use villein_rpc::response::DutyAddresses;
 use villein_sorted::internal::SortedMap;
 
 /// State of the duties feature.

@@ -13,7 +13,6 @@ use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::Reply;
-use villein_rpc::internal::{AnyReply, DutyList};
 use villein_rpc::response::{Duties, Duty, Holder, Stuck, VoterState};
 use villein_sorted::internal::{SortedMap, SortedSet};
 
@@ -41,21 +40,12 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    pub(super) fn into_reply(self, report: Report<'_>, cx: &Cx<'_>) -> AnyReply {
+    pub(super) fn into_reply(self, report: Report<'_>, cx: &Cx<'_>) -> Reply {
         let addresses: Vec<_> =
             self.duties.leases.iter().flat_map(|duty| report.addresses(&duty.name, cx.lists)).collect();
         let locks = self.locks(report, cx);
-        if self.without_quorum.is_empty() && addresses.is_empty() && locks.is_empty() {
-            return Reply::Duties(self.duties).into();
-        }
-        let Duties { leases, voters } = self.duties;
-        AnyReply::DutyList(DutyList {
-            leases,
-            voters,
-            without_quorum: self.without_quorum.into_iter().collect(),
-            addresses,
-            locks,
-        })
+        let without_quorum = self.without_quorum.into_iter().collect();
+        Reply::Duties(Duties { without_quorum, addresses, locks, ..self.duties })
     }
 
     /// The leases that are known not to be duties.

@@ -15,7 +15,8 @@ use villein_core::internal::store::{self, Command, Link, Outcome, Refusal, Reque
 use villein_core::member::Member;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_rpc::internal::{AnyReply, ChangeVoters, VotersChanged};
+use villein_rpc::Reply;
+use villein_rpc::internal::{ChangeVoters, VotersChanged};
 use villein_sorted::internal::{SortedMap, StableSort};
 
 /// Who waits for each command of the link.
@@ -61,10 +62,7 @@ impl Requests {
         match (waiter, result) {
             (Waiter::Margin(question), _) => return self.margins.on_outcome(question, outcome, cx),
             (Waiter::List(client), _) => {
-                cx.respond(
-                    client,
-                    Response::Body(AnyReply::Voters(describe::voters(link.list(), outcome, cx))),
-                );
+                cx.respond(client, Response::Body(Reply::Voters(describe::voters(link.list(), outcome, cx))));
             }
             (Waiter::Inspection, _) => {
                 cx.emit(Effect::StoreInspected(Some(describe::voters(link.list(), outcome, cx).into())));
@@ -163,10 +161,7 @@ impl Store {
 fn respond(client: RequestId, result: Result<VotersChanged, String>, cx: &mut Cx<'_>) {
     cx.respond(
         client,
-        result.map_or_else(
-            |why| Response::Done(Err(why)),
-            |body| Response::Body(AnyReply::VotersChanged(body)),
-        ),
+        result.map_or_else(|why| Response::Done(Err(why)), |body| Response::Body(Reply::VotersChanged(body))),
     );
 }
 

@@ -36,7 +36,7 @@ use villein_core::note::Note;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::internal::AnyReply;
+use villein_rpc::Reply as RpcReply;
 use villein_sorted::internal::{SortedMap, StableSort};
 
 /// Tests that this agent does, for its own clients and for other agents.
@@ -204,7 +204,7 @@ impl Doctor {
                 }
                 findings.stable_sort_by(|one, other| one.order().cmp(&other.order()));
                 let found = findings.into_iter().map(Diagnosis::into_record).collect();
-                cx.respond(client, Response::Body(AnyReply::Findings(found)));
+                cx.respond(client, Response::Body(RpcReply::Findings(found)));
             }
             Requester::Log(name) => {
                 if self.watch.on_tested(&name, &findings, cx)

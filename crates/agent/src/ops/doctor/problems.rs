@@ -20,7 +20,7 @@ use villein_core::exchange_error::ExchangeError;
 use villein_core::internal::{is_bare, keyless_peers};
 use villein_core::member::{Absence, Member};
 use villein_core::text::Text;
-use villein_rpc::internal::problems::Finding;
+use villein_rpc::response::Finding;
 
 /// Something that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -214,7 +214,7 @@ impl Barrier {
                     ..finding((cx.node.name().into(), store::margin_warning(cx)))
                 });
             }
-            cx.respond(client, Response::Body(Body::Findings(left).into()));
+            cx.respond(client, Response::Body(Body::Findings(left)));
         }
     }
 

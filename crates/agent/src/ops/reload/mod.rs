@@ -41,7 +41,7 @@ use crate::records::{Input, View};
 use std::path::Path;
 use villein_core::internal::earliest;
 use villein_core::time::Instant;
-use villein_rpc::internal::AnyReply;
+use villein_rpc::Reply;
 use villein_rpc::internal::reload::{NEEDS_STAGING, PRIVATE_COPIES, Reload};
 use villein_rpc::response::refusal;
 
@@ -360,7 +360,7 @@ impl Request {
     fn respond(&mut self, cx: &mut Cx<'_>) {
         if let Some(client) = self.client.take() {
             let report = std::mem::take(&mut self.findings).into_redacted();
-            cx.respond(client, Response::Body(AnyReply::Reload(report)));
+            cx.respond(client, Response::Body(Reply::Reload(report)));
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::features::files::Wait;
 use crate::limits::RELOAD_PROGRESS;
 use crate::records::View;
 use villein_core::time::Instant;
-use villein_rpc::internal::AnyReply;
+use villein_rpc::Reply;
 use villein_rpc::internal::reload::{Progress, Reload};
 
 #[derive(Debug)]
@@ -32,7 +32,7 @@ impl Reporter {
         self.next = Some(cx.clock.now + RELOAD_PROGRESS);
         self.has_reported_applied = is_applied;
         let progress = Progress { awaits: awaits.into(), is_applied };
-        cx.respond(client, Response::Interim(AnyReply::ReloadProgress(progress)));
+        cx.respond(client, Response::Interim(Reply::ReloadProgress(progress)));
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

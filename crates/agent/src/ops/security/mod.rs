@@ -28,8 +28,8 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::internal::AnyReply;
-use villein_rpc::internal::problems::Finding;
+use villein_rpc::Reply;
+use villein_rpc::response::Finding;
 use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 const UPGRADE: &str = "upgrade its agent to Villein 0.7 or later";
@@ -225,7 +225,7 @@ impl Security {
                 remedy: exposure.remedy.into(),
             }
         });
-        cx.respond(client, Response::Body(AnyReply::Findings(records.collect())));
+        cx.respond(client, Response::Body(Reply::Findings(records.collect())));
     }
 
     #[inline]

@@ -3,8 +3,7 @@
 use crate::cx::Cx;
 use crate::model::service::job::Job;
 use crate::model::status_items::item;
-use villein_rpc::internal::problems::{HostHealth, JobStatus};
-use villein_rpc::response::StatusItem;
+use villein_rpc::response::{HostHealth, JobStatus, StatusItem};
 use villein_sorted::internal::StableSort;
 
 /// The overdue jobs come first, because a summary shows only the beginning of a list.

@@ -4,8 +4,7 @@ use crate::model::problem::Severity;
 use crate::text::gojson::text;
 use crate::text::time::time;
 use serde_json::{Map, Value, json};
-use villein_rpc::internal::problems::{HostHealth, JobStatus, SiteStatus, Status, StatusFault};
-use villein_rpc::response::StatusItem;
+use villein_rpc::response::{HostHealth, JobStatus, SiteStatus, Status, StatusFault, StatusItem};
 
 /// One line of JSON. The key of each list is its title in lower case, with `_` for spaces.
 pub fn json(status: &Status) -> String {

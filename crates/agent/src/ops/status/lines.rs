@@ -13,7 +13,7 @@ use crate::problems::causes::maintenance::PlannedWork;
 use std::cmp::Reverse;
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_rpc::internal::problems::{Status, StatusFault};
+use villein_rpc::response::{Status, StatusFault};
 use villein_sorted::internal::{SortedMap, StableSort};
 
 /// A problem that several hosts may share, with the record that clients get.

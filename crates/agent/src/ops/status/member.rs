@@ -23,8 +23,7 @@ use crate::records::View;
 use villein_core::internal::is_bare;
 use villein_core::member::{Absence, Member};
 use villein_core::text::Text;
-use villein_rpc::internal::problems::Status;
-use villein_rpc::response::{Account, StatusItem, verdict};
+use villein_rpc::response::{Account, Status, StatusItem, verdict};
 use villein_sorted::internal::StableSort;
 
 /// `report` is `None` for a member that was not asked.

@@ -47,8 +47,8 @@ use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::internal::Voters;
-use villein_rpc::internal::problems::Status;
 use villein_rpc::request::StatusOf;
+use villein_rpc::response::Status;
 use villein_sorted::internal::SortedMap;
 
 /// Collects the state of the cluster on demand.

@@ -26,8 +26,7 @@ use villein_core::internal::{MemberHead, is_bare};
 use villein_core::member::{Member, Status as State};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::problems::{Status, StatusFault};
-use villein_rpc::response::{StatusItem, StatusList, verdict};
+use villein_rpc::response::{Status, StatusFault, StatusItem, StatusList, verdict};
 use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 /// Changes that `Last` names.

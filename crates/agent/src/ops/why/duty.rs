@@ -8,9 +8,7 @@ use crate::model::problem::Code;
 use crate::model::problem::row::Subject;
 use crate::model::remedy;
 use villein_core::text::Text;
-use villein_rpc::internal::DutyList;
-use villein_rpc::internal::problems::{Status, StatusFault};
-use villein_rpc::response::{Account, Finding, Trace};
+use villein_rpc::response::{Account, Duties, Finding, Status, StatusFault, Trace};
 use villein_sorted::internal::{SortedSet, StableSort};
 
 /// The problems that end every lease, although its holder may still be listed.
@@ -23,7 +21,7 @@ pub fn names_duty(problem: &StatusFault, name: &Text) -> bool {
 }
 
 /// The problems of the duty `name`, of its leader and standbys, of its sites, and of the quorum that it needs, each with its cause.
-pub fn duty_problems(name: &Text, duties: &DutyList, cluster: &Status) -> Vec<StatusFault> {
+pub fn duty_problems(name: &Text, duties: &Duties, cluster: &Status) -> Vec<StatusFault> {
     let all = &cluster.faults;
     let listed = duties.leases.iter().filter(|duty| duty.name == *name);
     let hosts: SortedSet<&Text> =
@@ -90,6 +88,7 @@ pub(super) fn account(name: &Text, table: &Table, cx: &Cx<'_>) -> Option<Account
         node: name.clone(),
         status: super::DUTY_STATUS.into(),
         traces,
+        ..Account::default()
     })
 }
 
@@ -100,7 +99,7 @@ pub(super) fn outliers(table: &Table, cx: &Cx<'_>) -> Vec<Finding> {
         let node = moves[0].to.id.duty.clone();
         let what = format!("is a duty with {}", super::unplanned_moves(moves.len() as u64));
         let remedy = String::from(remedy::move_history(&node));
-        Finding { weight: "odd".into(), node, what: what.into(), remedy: remedy.into() }
+        Finding { weight: "odd".into(), node, what: what.into(), remedy: remedy.into(), ..Finding::default() }
     };
     all.chunk_by(|one, other| one.to.id.duty == other.to.id.duty).map(finding).collect()
 }
@@ -113,9 +112,7 @@ fn failovers<'a>(table: &'a Table, cx: &Cx<'_>) -> impl Iterator<Item = Move<'a>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use villein_rpc::internal::DutyAddresses;
-    use villein_rpc::internal::problems::SiteStatus;
-    use villein_rpc::response::Duty;
+    use villein_rpc::response::{Duty, DutyAddresses, SiteStatus};
 
     fn problem(code: Code, name: &str, host: &str) -> StatusFault {
         let hosts = vec![host.into()];
@@ -123,14 +120,14 @@ mod tests {
     }
 
     /// `vip` has an address and needs a quorum, and `pair` has neither. Both wait on `lb`.
-    fn duties() -> DutyList {
+    fn duties() -> Duties {
         let duty = |name: &str| Duty { name: name.into(), waiting: vec!["lb".into()], ..Duty::default() };
         let address = DutyAddresses { duty: "vip".into(), hosts: Vec::new(), ips: vec!["10.0.0.1".into()] };
-        DutyList {
+        Duties {
             leases: vec![duty("vip"), duty("pair")],
             without_quorum: vec!["pair".into()],
             addresses: vec![address],
-            ..DutyList::default()
+            ..Duties::default()
         }
     }
 

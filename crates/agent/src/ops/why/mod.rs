@@ -32,7 +32,6 @@ use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply as Body;
-use villein_rpc::internal::{AnyReply, FullAccount};
 use villein_rpc::response::{Account, Finding, Trace as TraceRecord};
 use villein_sorted::internal::{SortedMap, StableSort};
 
@@ -76,7 +75,7 @@ impl Why {
         }
         if node.is_empty() {
             let findings = [suspects(view, cx), duty::outliers(terms, cx)].concat();
-            return cx.respond(client, Response::Body(Body::Findings(findings).into()));
+            return cx.respond(client, Response::Body(Body::Findings(findings)));
         }
         let (question, others) = self.question(node, view, cx);
         let questions = others.into_iter().map(|other| (other, PeerMessage::Recall { node }));
@@ -192,29 +191,17 @@ impl Question {
             failures: self.failures.max(usize::from(has_failed && gone < WHY_DAY)) as u64,
             traces,
             node: self.node,
+            ..Account::default()
         }
     }
 }
 
 /// The reply about a name, with the floating addresses of a duty and the changes of a service that have this name.
-fn reply(account: Account, view: View<'_>, cx: &Cx<'_>) -> AnyReply {
+fn reply(account: Account, view: View<'_>, cx: &Cx<'_>) -> Body {
     let addresses = view.features.duties.report().addresses(&account.node, cx.lists);
     let service_changes = service::changes(&account.node, view.history, cx.services, cx.clock);
     let is_service = !service_changes.is_empty() || cx.services.providers_of(&account.node).next().is_some();
-    if addresses.is_empty() && !is_service {
-        return Body::Account(account).into();
-    }
-
-    let Account { failures, node, status, traces } = account;
-    AnyReply::FullAccount(FullAccount {
-        failures,
-        node,
-        status,
-        traces,
-        addresses,
-        is_service,
-        service_changes,
-    })
+    Body::Account(Account { addresses, is_service, service_changes, ..account })
 }
 
 /// Address that a member announces.
@@ -284,7 +271,13 @@ fn suspects(view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
             let what = format!("suspected {}, which other members can reach", listed(&accused));
             ("bad", what, remedy::false_suspicions(&node))
         };
-        Finding { weight: weight.into(), node, what: what.into(), remedy: String::from(remedy).into() }
+        Finding {
+            weight: weight.into(),
+            node,
+            what: what.into(),
+            remedy: String::from(remedy).into(),
+            ..Finding::default()
+        }
     });
     found.collect()
 }

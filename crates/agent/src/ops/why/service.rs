@@ -9,8 +9,7 @@ use crate::model::problem::row::Subject;
 use crate::model::service::{Health, Instance, ServiceName, Services, endpoint};
 use crate::records::history::{Change, ChangeKind, History};
 use villein_core::text::Text;
-use villein_rpc::internal::problems::StatusFault;
-use villein_rpc::response::Trace;
+use villein_rpc::response::{StatusFault, Trace};
 use villein_sorted::internal::SortedSet;
 
 /// The problems of a host that take all its instances out of service, or hide the results of their checks.

@@ -6,9 +6,9 @@ use crate::voters::{CLIENT, ask_on, cluster, kill, seconds, start, voters};
 use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ChildStatus, Printed, ProcessEnv, Service, Signal};
-use villein_rpc::internal::problems::Status;
-use villein_rpc::internal::{AnyRequest, Deregister, Register};
+use villein_rpc::internal::{Deregister, Register};
 use villein_rpc::request::{Drain, DrainService, Request, StatusOf};
+use villein_rpc::response::Status;
 
 const SHUTDOWN: &str = "1 shutdown.target start waiting";
 const RESTART: &str = "1 villein.service restart running";
@@ -59,7 +59,7 @@ fn drain(cluster: &mut Cluster, at: usize, service: &str) {
     cluster.request(at, CLIENT, 1, &request);
 }
 
-fn send(cluster: &mut Cluster, at: usize, request: &AnyRequest) {
+fn send(cluster: &mut Cluster, at: usize, request: &Request) {
     let mut bytes = Vec::new();
     request.encode(1, &mut bytes);
     cluster.client_sends(at, CLIENT, &bytes);
@@ -74,12 +74,12 @@ fn register(cluster: &mut Cluster, at: usize, service: &str, ttl: &str) {
         ttl: ttl.into(),
         ..Register::default()
     };
-    send(cluster, at, &AnyRequest::Register(registration));
+    send(cluster, at, &Request::Register(registration));
 }
 
 /// Each problem in `status` as `CODE: EXPLANATION`.
 fn explanations(cluster: &mut Cluster, at: usize) -> Vec<String> {
-    let status: Status = ask_on(cluster, (at, CLIENT), &AnyRequest::Status(StatusOf::default())).unwrap();
+    let status: Status = ask_on(cluster, (at, CLIENT), &Request::Status(StatusOf::default())).unwrap();
     status.faults.iter().map(|fault| format!("{}: {}", fault.code, fault.explanation)).collect()
 }
 
@@ -124,7 +124,7 @@ fn held_file_of_another_host_is_explained_only_by_its_own_service() {
     // The drain stays, but it is no longer the only reason.
     register(cluster, 1, "web", "");
     cluster.pass(seconds(15));
-    send(cluster, 1, &AnyRequest::Deregister(Deregister { id: "web".into() }));
+    send(cluster, 1, &Request::Deregister(Deregister { id: "web".into() }));
     assert_eq!(alerts_within(45, cluster), ["file-too-few-members n2 began"]);
 }
 

@@ -4,9 +4,8 @@ use super::{alerts_within, settings_with, take};
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, cluster, codes, findings, initialized, problems, seconds};
 use serde_json::{Value, json};
-use villein_rpc::internal::AnyRequest;
-use villein_rpc::internal::problems::Status;
 use villein_rpc::request::{Lock, Request, StatusOf};
+use villein_rpc::response::Status;
 
 const NOTHING: [&str; 0] = [];
 
@@ -33,7 +32,7 @@ fn fail(cluster: &mut Cluster, hosts: &[usize]) {
 
 /// The status of this host, or of the cluster, as the first agent has it.
 fn status(cluster: &mut Cluster, node: &str) -> Status {
-    let request = AnyRequest::Status(StatusOf { node: node.into(), gone: false });
+    let request = Request::Status(StatusOf { node: node.into(), gone: false });
     ask_on(cluster, (0, CLIENT), &request).expect("all may ask")
 }
 

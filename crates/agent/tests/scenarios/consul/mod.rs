@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::Signal;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::AnyRequest;
 use villein_rpc::request::{Drain, DrainService, Heed, TagChange};
 use villein_rpc::response::{Finding, FromReply};
 use villein_rpc::{Limits, Objects, Request};
@@ -520,7 +519,7 @@ fn maintenance_is_a_drain() {
 }
 
 /// Drains a service of `s1`, or the host if `service` is empty, and begins to wait for that. Returns the time.
-fn drain(cluster: &mut Cluster, service: &str, wait: fn(Heed) -> AnyRequest, timeout: Duration) -> Instant {
+fn drain(cluster: &mut Cluster, service: &str, wait: fn(Heed) -> Request, timeout: Duration) -> Instant {
     let change = match service {
         "" => Request::Drain(Drain::default()),
         name => Request::DrainService(DrainService { name: name.into(), ..DrainService::default() }),
@@ -535,7 +534,7 @@ fn drain(cluster: &mut Cluster, service: &str, wait: fn(Heed) -> AnyRequest, tim
 }
 
 fn begin_drain(cluster: &mut Cluster, service: &str) -> Instant {
-    drain(cluster, service, |heed| AnyRequest::AwaitDrain(heed.into()), SECOND * 60)
+    drain(cluster, service, |heed| Request::AwaitDrain(heed.into()), SECOND * 60)
 }
 
 /// The blockers and notes of the drain, if it has ended.
@@ -760,7 +759,7 @@ fn a_drain_succeeds_despite_a_stuck_client_and_names_it() {
     {
         let cluster = &mut site();
         Client::connect(cluster, at, NEAR, "Host: localhost\r\nUser-Agent: stuck/1.0").get(cluster, WEB);
-        let began = drain(cluster, "web", |heed| AnyRequest::AwaitDrain(heed.into()), SECOND * timeout);
+        let began = drain(cluster, "web", |heed| Request::AwaitDrain(heed.into()), SECOND * timeout);
         let notes = wait_until(cluster, outcome);
         let took = cluster.now.since(began);
         assert!(expected.contains(&took.as_secs()), "{took:?}");
@@ -775,7 +774,7 @@ fn a_drain_succeeds_despite_a_stuck_client_and_names_it() {
 fn the_older_drain_barrier_request_waits_as_long_but_has_no_notes() {
     let cluster = &mut site();
     program(cluster, "stuck").get(cluster, WEB);
-    drain(cluster, "web", AnyRequest::Heed, SECOND * 60);
+    drain(cluster, "web", Request::Heed, SECOND * 60);
     assert_waits(cluster, SECOND * 18);
     assert_confirmed(cluster, SECOND * 3);
 }

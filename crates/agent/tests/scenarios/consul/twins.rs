@@ -70,7 +70,7 @@ pub(super) fn drain_instance_on(cluster: &mut Cluster, at: usize, id: &str, off:
 /// `villein deregister`.
 pub(super) fn deregister_instance(cluster: &mut Cluster, at: usize, id: &str) {
     let mut bytes = Vec::new();
-    AnyRequest::Deregister(Deregister { id: id.into() }).encode(1, &mut bytes);
+    Request::Deregister(Deregister { id: id.into() }).encode(1, &mut bytes);
     cluster.client_sends(at, OPERATOR, &bytes);
     cluster.pass(SECOND);
     cluster.take(at, OPERATOR);

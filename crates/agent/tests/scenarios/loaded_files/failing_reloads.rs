@@ -4,7 +4,7 @@ use super::{Site, url};
 use crate::lab::proxy::Proxy;
 use crate::voters::{CLIENT, assert_has};
 use serde_json::json;
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 
 /// Its reload fails while the program is stopped, which it is now.
 fn stopped_site() -> Site {
@@ -83,7 +83,7 @@ fn refused_reload_during_the_shutdown_is_no_problem_and_delays_no_drain() {
         let mut site = Site::new(&keys);
         site.cluster.hosts[0].failing.insert("reload-lb".to_owned());
         let mut request = Vec::new();
-        AnyRequest::Retire.encode(1, &mut request);
+        Request::Retire.encode(1, &mut request);
         site.cluster.client_sends(0, CLIENT, &request);
         site.pass(1);
         site.cluster.take(0, CLIENT);

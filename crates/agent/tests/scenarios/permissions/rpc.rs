@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Conn, ConnEvent};
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_rpc::internal::kv::KvRequest;
 use villein_rpc::request::{Auth, Handshake};
 
@@ -86,9 +86,9 @@ fn is_refused(
     let from = from.parse().expect("it is an address");
     cluster.give(0, Input::Conn { conn: Conn::Rpc(conn), event: ConnEvent::Client { from, caller } });
     let mut greeting = Vec::new();
-    AnyRequest::Handshake(Handshake { version: 1 }).encode(0, &mut greeting);
+    Request::Handshake(Handshake { version: 1 }).encode(0, &mut greeting);
     if let Some(token) = token {
-        AnyRequest::Auth(Auth { auth_key: token.into() }).encode(1, &mut greeting);
+        Request::Auth(Auth { auth_key: token.into() }).encode(1, &mut greeting);
     }
     cluster.client_sends(0, conn, &greeting);
     assert!(!cluster.take(0, conn).is_empty(), "the agent runs");
@@ -105,7 +105,7 @@ fn requests() -> BTreeMap<String, Vec<u8>> {
     let row = Regex::new(r#"(?m)^ +\w+(\(.+\))? = "([a-z-]+)" => \w+,$"#).expect("it is valid");
     let request = |row: regex::Captures<'_>| {
         let mut bytes = Vec::new();
-        AnyRequest::Unknown(row[2].into()).encode(2, &mut bytes);
+        Request::Unknown(row[2].into()).encode(2, &mut bytes);
         bytes.extend(row.get(1).map(|_| 0x80));
         (row[2].to_owned(), bytes)
     };
@@ -148,11 +148,11 @@ fn entry_of_kv_tokens_admits_its_keys_for_every_caller_and_nothing_else() {
         let mut bytes = Vec::new();
         let request =
             KvRequest { action: "get".into(), key: key.into(), token: token.into(), ..KvRequest::default() };
-        AnyRequest::Kv(request).encode(2, &mut bytes);
+        Request::Kv(request).encode(2, &mut bytes);
         bytes
     };
     let mut members = Vec::new();
-    AnyRequest::Members.encode(3, &mut members);
+    Request::Members.encode(3, &mut members);
 
     let (mut cluster, mut conn) = (agent(&all_tokens()), 1);
     for (name, from, caller) in CALLERS {

@@ -4,7 +4,8 @@ use super::{LEADER, NEWCOMER, OBSERVER, RESTART, STANDBY, Site};
 use crate::voters::{CLIENT, ask_on, assert_has, seconds};
 use serde_json::json;
 use villein_agent::internal::client::drain::AddressLoss;
-use villein_rpc::internal::{AnyRequest, DutyList};
+use villein_rpc::Request;
+use villein_rpc::response::Duties;
 
 impl Site {
     /// A pair without a quorum, and a newcomer that offers the same duty with one. The newcomer's guard never asks for a lease.
@@ -26,9 +27,9 @@ impl Site {
             .map(|fault| fault.why.to_string())
     }
 
-    fn duties(&mut self) -> DutyList {
+    fn duties(&mut self) -> Duties {
         let client = (self.at(OBSERVER), CLIENT);
-        ask_on(&mut self.cluster, client, &AnyRequest::Duties).unwrap()
+        ask_on(&mut self.cluster, client, &Request::Duties).unwrap()
     }
 
     fn fails_over(&mut self) -> bool {

@@ -3,7 +3,8 @@
 use super::{GUARD, LEADER, OBSERVER, STANDBY, Site};
 use crate::voters::seconds;
 use serde_json::{Value, json};
-use villein_rpc::internal::{AnyRequest, GuardReport};
+use villein_rpc::Request;
+use villein_rpc::internal::GuardReport;
 
 const ADDRESS: &str = "10.0.0.100";
 
@@ -11,7 +12,7 @@ impl Site {
     fn report_guard(&mut self, host: u8, status: &Value) {
         let report = GuardReport { name: "vip".into(), status: status.to_string().into() };
         let mut bytes = Vec::new();
-        AnyRequest::GuardReport(report).encode(9, &mut bytes);
+        Request::GuardReport(report).encode(9, &mut bytes);
         self.cluster.client_sends(self.at(host), GUARD, &bytes);
         self.cluster.pass(seconds(6));
     }

@@ -3,7 +3,8 @@
 use super::{GUARD, LEADER, OBSERVER, STANDBY, Site};
 use crate::voters::seconds;
 use serde_json::json;
-use villein_rpc::internal::{AnyRequest, GuardReport};
+use villein_rpc::Request;
+use villein_rpc::internal::GuardReport;
 
 /// A site, and the runs that its two guards have passed in a row.
 struct Pair {
@@ -31,11 +32,8 @@ impl Pair {
                     "degraded": (result == '-').then_some("its check fails with status 1"),
                 });
                 let mut bytes = Vec::new();
-                AnyRequest::GuardReport(GuardReport {
-                    name: "vip".into(),
-                    status: status.to_string().into(),
-                })
-                .encode(1, &mut bytes);
+                Request::GuardReport(GuardReport { name: "vip".into(), status: status.to_string().into() })
+                    .encode(1, &mut bytes);
                 let at = self.site.at(host);
                 self.site.cluster.client_sends(at, GUARD, &bytes);
             }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use villein_agent::internal::io::Input;
 use villein_agent::io::Signal;
 use villein_rpc::Request;
-use villein_rpc::internal::{AnyRequest, Deregister, Register};
+use villein_rpc::internal::{Deregister, Register};
 use villein_rpc::request::{Doctor, ForceLeave, StatusOf};
 use villein_rpc::response::Finding;
 
@@ -120,10 +120,10 @@ fn newcomer_that_gets_no_datagram_misses_no_service() {
     let mut site = Site::new();
     let register = |id: &str, port| {
         let (name, check) = ("api".into(), "none".into());
-        AnyRequest::Register(Register { name, id: id.into(), port, check, ..Register::default() })
+        Request::Register(Register { name, id: id.into(), port, check, ..Register::default() })
     };
     for request in
-        [register("old", 81), register("new", 82), AnyRequest::Deregister(Deregister { id: "old".into() })]
+        [register("old", 81), register("new", 82), Request::Deregister(Deregister { id: "old".into() })]
     {
         let mut bytes = Vec::new();
         request.encode(1, &mut bytes);

@@ -12,7 +12,8 @@ use serde_json::json;
 use std::convert::identity;
 use std::time::Duration;
 use std::{fs, thread};
-use villein_rpc::internal::{AnyRequest, InstancesOf};
+use villein_rpc::Request;
+use villein_rpc::internal::InstancesOf;
 
 const TEMPLATES: usize = 120;
 
@@ -86,7 +87,7 @@ fn requests() -> Vec<Asking> {
         all.push((format!("Consul {path}"), Box::new(move || Ok(consul()?.get(path)?.body.len()))));
     }
     for (name, request) in
-        [("members", AnyRequest::Members), ("resolve", AnyRequest::Resolve(InstancesOf::default()))]
+        [("members", Request::Members), ("resolve", Request::Resolve(InstancesOf::default()))]
     {
         all.push((format!("RPC {name}"), Box::new(move || call(&request))));
     }

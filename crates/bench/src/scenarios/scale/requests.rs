@@ -15,8 +15,9 @@ use std::io::{BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 use villein_core::internal::store::kv::limits;
+use villein_rpc::Request;
+use villein_rpc::internal::InstancesOf;
 use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest, mode};
-use villein_rpc::internal::{AnyRequest, InstancesOf};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::FromReply;
 
@@ -105,9 +106,8 @@ fn fill_store(site: &mut Site, keys: usize) -> Outcome {
     };
     for first in (0..keys).step_by(limits::OPERATIONS) {
         let ops = (first..keys.min(first + limits::OPERATIONS)).map(set).collect();
-        let request = AnyRequest::Kv(KvRequest { action: "txn".into(), ops, ..KvRequest::default() });
-        let reply =
-            KvReply::from_reply(&site.lines.call_any(0, &request)?).map_err(|error| error.to_string())?;
+        let request = Request::Kv(KvRequest { action: "txn".into(), ops, ..KvRequest::default() });
+        let reply = KvReply::from_reply(&site.lines.call(0, &request)?).map_err(|error| error.to_string())?;
         if !reply.code.is_empty() {
             return Err(format!("write key {first}: {}", reply.why).into());
         }
@@ -162,28 +162,28 @@ fn watchers(site: &mut Site, figures: &mut Figures) -> Outcome {
     Ok(())
 }
 
-fn rpc_requests() -> [(&'static str, AnyRequest); 7] {
+fn rpc_requests() -> [(&'static str, Request); 7] {
     let tree = |mode: &str| {
-        AnyRequest::Kv(KvRequest { action: "get-tree".into(), mode: mode.into(), ..KvRequest::default() })
+        Request::Kv(KvRequest { action: "get-tree".into(), mode: mode.into(), ..KvRequest::default() })
     };
     let zones = MemberFilter { tags: [("zone".into(), "a|b".into())].into(), ..MemberFilter::default() };
     [
-        ("members", AnyRequest::Members),
-        ("members-filtered", AnyRequest::MembersFiltered(zones)),
-        ("instances", AnyRequest::Instances(InstancesOf::default())),
-        ("resolve", AnyRequest::Resolve(InstancesOf::default())),
+        ("members", Request::Members),
+        ("members-filtered", Request::MembersFiltered(zones)),
+        ("instances", Request::Instances(InstancesOf::default())),
+        ("resolve", Request::Resolve(InstancesOf::default())),
         ("kv export", tree(mode::EXPORT)),
         ("kv with decryption", tree("")),
-        ("watch", AnyRequest::Watch),
+        ("watch", Request::Watch),
     ]
 }
 
 /// Makes a request on a connection of its own, and returns the length of its response.
-pub(super) fn call(request: &AnyRequest) -> Outcome<usize> {
+pub(super) fn call(request: &Request) -> Outcome<usize> {
     let mut lines = Lines::new()?;
     lines.open(rpc_addr(0), Duration::from_millis(20))?;
-    let body = lines.call_any(0, request)?;
-    if let AnyRequest::Kv(_) = request
+    let body = lines.call(0, request)?;
+    if let Request::Kv(_) = request
         && let Ok(KvReply { code, why, .. }) = KvReply::from_reply(&body)
         && !code.is_empty()
     {

@@ -10,7 +10,8 @@ use serde_json::json;
 use std::convert::identity;
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_rpc::internal::{AnyRequest, Register};
+use villein_rpc::Request;
+use villein_rpc::internal::Register;
 
 /// Time between two changes or heartbeats.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -113,7 +114,7 @@ fn with_heartbeats(site: &mut Site, steps: usize) -> Outcome<f64> {
             ttl: "30s".into(),
             ..Register::default()
         };
-        site.lines.call_any(0, &AnyRequest::Register(instance))?;
+        site.lines.call(0, &Request::Register(instance))?;
         Ok(())
     };
     (0..REGISTRATIONS).try_for_each(&mut renew)?;

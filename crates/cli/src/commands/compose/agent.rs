@@ -8,7 +8,7 @@ use villein_agent::internal::client::drain::{Order, Target};
 use villein_agent::internal::model::drain::DrainReason;
 use villein_agent::internal::model::service::{Health, Instance};
 use villein_agent::internal::model::status_items::OutOfServiceLine;
-use villein_rpc::internal::{is_at_least, perform_any};
+use villein_rpc::internal::is_at_least;
 use villein_rpc::{Client, Text};
 use villein_sorted::internal::SortedSet;
 
@@ -107,7 +107,7 @@ impl Agent<'_> {
     /// Ends a drain, and waits neither for the instance's check nor for load balancers.
     pub(super) fn end_drain_unconfirmed(&mut self, id: &str) -> Outcome {
         let request = self.order(id, true).target.request(true, 0, &self.reason);
-        self.request(|client| perform_any(client, &request).map_err(failed("Error ending the drain")))
+        self.request(|client| client.perform(&request).map_err(failed("Error ending the drain")))
     }
 
     /// Also notes the mark, because an order that fails may still be in force.

@@ -4,12 +4,10 @@
 
 use std::collections::HashMap;
 use std::io::Write;
-use villein_rpc::RpcError;
-use villein_rpc::internal::patient;
-use villein_rpc::internal::problems::{Finding, NOT_EXAMINED};
-use villein_rpc::internal::{AnyRequest, call};
 use villein_rpc::request::Doctor;
 use villein_rpc::response::refusal::UNSUPPORTED_COMMAND;
+use villein_rpc::response::{Finding, NOT_EXAMINED};
+use villein_rpc::{Request, RpcError};
 
 use crate::args::AskArgs;
 use crate::commands::{Failure, Format, Outcome, connect, failed, output_format};
@@ -24,9 +22,9 @@ const OLD_AGENT: &str =
 pub(super) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
     // Another user's listener could claim that nothing is exposed.
-    let mut client = patient(connect(&args.rpc)?);
-    let request = AnyRequest::Audit(Doctor { nodes: args.words.clone() });
-    let findings: Vec<Finding> = call(&mut client, &request).map_err(|error| match error {
+    let mut client = connect(&args.rpc)?.patient();
+    let request = Request::Audit(Doctor { nodes: args.words.clone() });
+    let findings: Vec<Finding> = client.call(&request).map_err(|error| match error {
         RpcError::Refused(why) if why == UNSUPPORTED_COMMAND => Failure::Message(OLD_AGENT.into()),
         error => failed("Error querying the agent")(error),
     })?;

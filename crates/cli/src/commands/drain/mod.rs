@@ -15,9 +15,9 @@ use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::model::service::Instance;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
-use villein_rpc::internal::{AnyRequest, AwaitDrain, call};
+use villein_rpc::internal::AwaitDrain;
 use villein_rpc::response::Finding;
-use villein_rpc::{Client, RpcError, Text};
+use villein_rpc::{Client, Request, RpcError, Text};
 
 use super::catalog::Catalog;
 use super::waiting::Reminder;
@@ -163,7 +163,7 @@ fn remind(args: &DrainArgs, order: &Order, host: &str) -> Reminder {
     let blockers = move || {
         let mut client = connect_quietly_with(&rpc, OwnerCheck::ForToken)?;
         let request = AwaitDrain { timeout: 0, unasked: false, ..barrier.clone().into() };
-        let mut findings: Vec<Finding> = call(&mut client, &AnyRequest::AwaitDrain(request)).ok()?;
+        let mut findings: Vec<Finding> = client.call(&Request::AwaitDrain(request)).ok()?;
         findings.retain(|finding| finding.weight.is_empty());
         Some(findings)
     };
@@ -518,15 +518,9 @@ fn perform(
     loop {
         let (reply, context) = match step {
             Step::Change(_) if keeps_drain => (Ok(Answer::Done), context),
-            Step::Change(request) => {
-                (villein_rpc::internal::perform_any(client, &request).map(|()| Answer::Done), context)
-            }
+            Step::Change(request) => (client.perform(&request).map(|()| Answer::Done), context),
             Step::Await(barrier) => {
-                let reply = if has_notes {
-                    villein_rpc::internal::await_drain(client, barrier)
-                } else {
-                    client.heed(barrier)
-                };
+                let reply = if has_notes { client.await_drain(barrier) } else { client.heed(barrier) };
                 (reply.map(Answer::Blockers), "Error waiting for the members")
             }
             // The drain is confirmed, even if the agent exits now.

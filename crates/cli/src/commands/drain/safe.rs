@@ -6,7 +6,7 @@
 
 use villein_agent::internal::client::drain::{self, AddressLoss, Order, Target};
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::{self, Margin, intent, perform_any, problems};
+use villein_rpc::internal::{Margin, intent};
 use villein_rpc::{Client, Text};
 
 use crate::commands::catalog::Catalog;
@@ -62,11 +62,11 @@ fn evaluate(client: &mut Client, margin: &Margin, targets: &[Target]) -> Result<
     let leaves_duties = targets == [Target::Host] && !drained.contains(&Target::Host);
     let duties = if leaves_duties { margin.duties.clone() } else { Vec::new() };
     if !duties.is_empty() {
-        let listed = internal::duties(client).map_err(failed(CHECKING))?;
+        let listed = client.duties().map_err(failed(CHECKING))?;
         let vacated = drain::last_candidate(&listed, &duties, &host, &margin.earlier);
         reasons.extend(vacated.iter().map(last_host));
 
-        let status = problems::status(client, Text::default()).map_err(failed(CHECKING))?;
+        let status = client.status(Text::default()).map_err(failed(CHECKING))?;
         let losses = AddressLoss::all(&listed, &host, &margin.earlier);
         let refused = losses.iter().filter(|loss| !loss.is_accepted(&status));
         reasons.extend(refused.map(|loss| escape::line(loss.describe().as_bytes()).into_owned()));
@@ -101,7 +101,7 @@ impl Reservation {
         reasons.dedup();
         if !self.duties.is_empty() {
             // The hosts of a duty without a quorum may have no store to order their drains.
-            let listed = internal::duties(client).map_err(failed(CHECKING))?;
+            let listed = client.duties().map_err(failed(CHECKING))?;
             let mut names = listed.without_quorum.clone();
             names.retain(|name| self.duties.contains(name));
             reasons.extend(drain::last_candidate(&listed, &names, &self.host, &[]).iter().map(last_host));
@@ -111,7 +111,8 @@ impl Reservation {
             return Ok(());
         }
         if !self.drained.iter().any(|drained| drained.is(&order.target)) {
-            perform_any(client, &order.target.request(true, 0, &order.reason))
+            client
+                .perform(&order.target.request(true, 0, &order.reason))
                 .map_err(failed("Error ending an unsafe drain"))?;
         }
         Err(refusal(&reasons, &[]))

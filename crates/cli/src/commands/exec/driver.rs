@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use villein_agent::internal::client::exec::{Action, Dispatcher, HostResult, Input};
 use villein_core::time::Instant;
-use villein_rpc::internal::{AnyRequest, ExecProof, call, subscribe};
+use villein_rpc::internal::ExecProof;
 use villein_rpc::request::Exec;
 use villein_rpc::response::{ExecEnd, ExecRecord};
-use villein_rpc::{Client, Record, Text};
+use villein_rpc::{Client, Record, Request, Text};
 
 use super::super::{Failure, Outcome, failed, warn};
 use super::results::{Printed, Printer};
@@ -101,9 +101,9 @@ impl Driver {
                 }
                 Action::Run(node) => {
                     let request = Exec { node: node.clone(), ..self.request.clone() };
-                    let kind = if self.signer.is_some() { AnyRequest::ExecSigned } else { AnyRequest::Exec };
-                    let seq = subscribe(&mut self.client, &kind(request))
-                        .map_err(failed("Error running the command"))?;
+                    let kind = if self.signer.is_some() { Request::ExecSigned } else { Request::Exec };
+                    let seq =
+                        self.client.subscribe(&kind(request)).map_err(failed("Error running the command"))?;
                     if let Some(signer) = &mut self.signer {
                         signer.expect(seq, node.clone());
                     }
@@ -134,8 +134,8 @@ impl Driver {
     fn on_signer(&mut self, event: Event) -> Result<Input, Failure> {
         match event {
             Event::Signed { seq, proof } => {
-                let request = AnyRequest::ExecProof(ExecProof { exec: seq, proof });
-                let () = call(&mut self.client, &request).map_err(failed("Error sending the signature"))?;
+                let request = Request::ExecProof(ExecProof { exec: seq, proof });
+                let () = self.client.call(&request).map_err(failed("Error sending the signature"))?;
             }
             Event::Abandoned(seq) => {
                 self.client.end_exec(seq).map_err(failed("Error stopping the command"))?;

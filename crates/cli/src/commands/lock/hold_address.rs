@@ -16,7 +16,6 @@ use villein_agent::internal::features::duties::guard::protocol::GuardStatus;
 use villein_agent::internal::features::duties::guard::{AddressHolder, Nanos};
 use villein_agent::internal::model::floating::AddressGroup;
 use villein_host::internal::os_words;
-use villein_rpc::internal::perform_any;
 
 use super::children;
 use super::guard::now;
@@ -194,7 +193,7 @@ fn report_conflicts() -> io::Result<Sender<Conflicts>> {
             }
             let connect = || connect_quietly(&RpcArgs { rpc_addr: None, rpc_auth: None });
             client = if status.conflicts.is_empty() { None } else { client.or_else(connect) };
-            client.take_if(|client| perform_any(client, &status.request(name[..].into())).is_err());
+            client.take_if(|client| client.perform(&status.request(name[..].into())).is_err());
         }
     })?;
     Ok(sender)

@@ -5,8 +5,8 @@ use std::net::TcpStream;
 use std::os::fd::{AsFd, BorrowedFd};
 
 use villein_agent::internal::features::duties::guard::{Conversation, GuardInput, Place};
-use villein_rpc::internal::{AnyRequest, GuardReport, perform_any};
-use villein_rpc::{Client, RpcError};
+use villein_rpc::internal::GuardReport;
+use villein_rpc::{Client, Request, RpcError};
 
 use super::token_file::TokenFile;
 use crate::args::RpcArgs;
@@ -78,7 +78,7 @@ pub(super) fn reconnect(rpc: &RpcArgs, token: &TokenFile, has_status: bool) -> O
     if !has_status {
         return Some((client, false));
     }
-    match perform_any(&mut client, &AnyRequest::GuardReport(GuardReport::default())) {
+    match client.perform(&Request::GuardReport(GuardReport::default())) {
         Ok(()) => Some((client, true)),
         // After a rollback, the agent refuses it and closes the connection.
         Err(RpcError::Refused(_)) => Some((connect()?, false)),

@@ -7,8 +7,8 @@ use crate::commands::{connect_quietly, for_stderr, warn};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
+use villein_rpc::Request;
 use villein_rpc::internal::config::Configuration;
-use villein_rpc::internal::{AnyRequest, call};
 
 /// The text values of one entry, by keys such as `service` and `tags[role]`.
 type Entry = BTreeMap<String, String>;
@@ -17,7 +17,7 @@ type Entry = BTreeMap<String, String>;
 pub(super) fn warn_of_other_settings(template: &Path, args: &RenderArgs) {
     let Ok(template) = fs::canonicalize(template) else { return };
     let Some(mut client) = connect_quietly(&args.rpc) else { return };
-    let Ok(config) = call::<Configuration>(&mut client, &AnyRequest::Config) else { return };
+    let Ok(config) = client.call::<Configuration>(&Request::Config) else { return };
 
     let mut entries = entries(&config);
     entries.retain(|entry| {

@@ -5,8 +5,7 @@
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::model::status_items::title;
 use villein_rpc::Text;
-use villein_rpc::internal::problems::{HostHealth, SiteStatus, Status, site_health};
-use villein_rpc::response::{StatusItem, StatusList};
+use villein_rpc::response::{HostHealth, SiteStatus, Status, StatusItem, StatusList, site_health};
 
 /// The list of all sites. An agent before 0.9 sends only a list of the sites that answer.
 pub(super) fn list(status: &Status) -> Option<StatusList> {

@@ -9,8 +9,7 @@ use villein_sorted::internal::StableSort;
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::model::status_items::service_counts;
 use villein_rpc::Text;
-use villein_rpc::internal::problems::StatusFault;
-use villein_rpc::response::StatusItem;
+use villein_rpc::response::{StatusFault, StatusItem};
 
 /// Lines for problems, unless there are so many kinds that two lines for each need more.
 const PROBLEM_LINES: usize = 20;

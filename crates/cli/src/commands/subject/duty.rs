@@ -6,9 +6,7 @@ use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::ops::why::{DUTY_STATUS, duty_problems, names_duty};
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::span;
-use villein_rpc::internal::problems::{Status, StatusFault};
-use villein_rpc::internal::{self, DutyAddresses, DutyList, FullAccount};
-use villein_rpc::response::{Duty, StatusItem, Trace};
+use villein_rpc::response::{Account, Duties, Duty, DutyAddresses, Status, StatusFault, StatusItem, Trace};
 use villein_rpc::{Client, RpcError, Text};
 
 use crate::commands::why::sections;
@@ -30,13 +28,13 @@ impl DutyState {
     /// Completes the agent's reply to `why`. `None` if the name is not that of a duty or a lock.
     pub(super) fn fetch(
         client: &mut Client,
-        account: &FullAccount,
+        account: &Account,
         cluster: &Status,
     ) -> Result<Option<DutyState>, RpcError> {
         let name = &account.node;
-        let duties = match internal::duties(client) {
+        let duties = match client.duties() {
             // A cluster without voters still has services.
-            Err(RpcError::Refused(_)) => DutyList::default(),
+            Err(RpcError::Refused(_)) => Duties::default(),
             reply => reply?,
         };
 

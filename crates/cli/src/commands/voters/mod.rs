@@ -17,10 +17,8 @@ use std::time::{Duration, Instant};
 use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::{
-    AnyRequest, ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, call, change_voters, intent, is_at_least,
-};
-use villein_rpc::{Client, RpcError, Text};
+use villein_rpc::internal::{ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, intent, is_at_least};
+use villein_rpc::{Client, Request, RpcError, Text};
 
 use super::{
     Failure, Format, Outcome, connect, connect_without_secrets, enrollment, margin, output_format, succeed,
@@ -154,11 +152,11 @@ fn recover(client: &mut Client, args: &VotersArgs) -> Outcome {
 
     let source = args.from.clone().unwrap_or_default();
     let request = ChangeVoters { action: "recover".into(), source, ..ChangeVoters::default() };
-    let plan = change_voters(client, request.clone()).map_err(failure)?;
+    let plan = client.change_voters(request.clone()).map_err(failure)?;
     confirm(&listing::recovery(&plan), "Recover the quorum?", args.yes)?;
 
     let confirmed = ChangeVoters { names: plan.lost, is_confirmed: true, ..request };
-    if change_voters(client, confirmed).map_err(failure)?.is_done {
+    if client.change_voters(confirmed).map_err(failure)?.is_done {
         return Ok(());
     }
     Err(format!(
@@ -217,7 +215,7 @@ fn settle(client: &mut Client) -> Result<Voters, Failure> {
 fn fetch(client: &mut Client) -> Result<Voters, Failure> {
     let began = Instant::now();
     loop {
-        match call(client, &AnyRequest::Voters) {
+        match client.call(&Request::Voters) {
             Err(RpcError::Refused(why)) if why == VOTERS_UNKNOWN && began.elapsed() < POLL * 25 => {
                 thread::sleep(POLL);
             }
@@ -227,6 +225,7 @@ fn fetch(client: &mut Client) -> Result<Voters, Failure> {
 }
 
 fn change(client: &mut Client, action: &str, names: Vec<Text>, what: &str) -> Result<VotersChanged, Failure> {
-    change_voters(client, ChangeVoters { action: action.into(), names, ..ChangeVoters::default() })
+    client
+        .change_voters(ChangeVoters { action: action.into(), names, ..ChangeVoters::default() })
         .map_err(|error| enrollment::failure(what, error))
 }

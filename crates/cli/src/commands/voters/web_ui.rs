@@ -1,13 +1,12 @@
 //! The addresses of an agent's web UI, for the output of `init`.
 
 use villein_agent::internal::text::escape;
-use villein_rpc::Client;
 use villein_rpc::internal::config::Configuration;
-use villein_rpc::internal::{AnyRequest, call};
+use villein_rpc::{Client, Request};
 
 /// The URLs for a browser on the agent's host. An agent before 0.7 gives none and hangs up, so this consumes the connection.
 pub(super) fn urls(mut client: Client) -> Vec<String> {
-    let config: Configuration = call(&mut client, &AnyRequest::Config).unwrap_or_default();
+    let config: Configuration = client.call(&Request::Config).unwrap_or_default();
     let with_tls = texts(&config, b"tls[", b"].address");
     let scheme = |address: &String| if with_tls.contains(address) { "https" } else { "http" };
     texts(&config, b"http_addr[", b"]").iter().filter_map(|address| url(scheme(address), address)).collect()

@@ -1,7 +1,6 @@
 //! The sections that the explanations of a service and of a duty share.
 
-use villein_rpc::internal::problems::{Finding, StatusFault};
-use villein_rpc::response::Trace;
+use villein_rpc::response::{Finding, StatusFault, Trace};
 
 use super::trace_line;
 use crate::commands::doctor;

@@ -11,9 +11,7 @@ use villein_agent::internal::ops::status::problems_json;
 use villein_agent::internal::ops::why::service_problems;
 use villein_agent::internal::render::instances::{self, Reasons};
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::FullAccount;
-use villein_rpc::internal::problems::{Status, StatusFault};
-use villein_rpc::response::{StatusItem, Trace};
+use villein_rpc::response::{Account, Status, StatusFault, StatusItem, Trace};
 use villein_rpc::{Client, RpcError, Text};
 use villein_sorted::internal::{SortedMap, SortedSet};
 
@@ -53,7 +51,7 @@ impl Explanation {
     /// Completes the agent's reply to `why`. `None` if the name is not that of a service.
     pub(in crate::commands) fn fetch(
         client: &mut Client,
-        account: &FullAccount,
+        account: &Account,
     ) -> Result<Option<Explanation>, RpcError> {
         let name = &account.node;
         if !is_name(name) {

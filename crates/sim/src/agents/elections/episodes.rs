@@ -8,7 +8,8 @@ use crate::agents::site::Event;
 use crate::agents::site::machine::DUTY;
 use crate::network::{Change, HostId, Transport};
 use villein_core::time::Duration;
-use villein_rpc::internal::{AnyRequest, MoveDuty, Moved};
+use villein_rpc::Request;
+use villein_rpc::internal::{MoveDuty, Moved};
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
 
@@ -125,7 +126,7 @@ impl Trial<'_> {
             }
             Episode::Move => {
                 let request = MoveDuty { name: DUTY.into(), to: name(standby).into() };
-                let moved: Moved = self.call(any, &AnyRequest::MoveDuty(request))?;
+                let moved: Moved = self.call(any, &Request::MoveDuty(request))?;
                 self.await_leader(LOOK * 2, |id| moved.to == *name(id) && id == standby)?;
                 self.stay_put(time)
             }
@@ -259,7 +260,7 @@ impl Trial<'_> {
     fn await_status(&mut self, host: HostId, words: &str) -> Verdict {
         let end = self.world.now + PATIENCE;
         while self.world.now < end {
-            let status: Status = self.call(host, &AnyRequest::Status(StatusOf::default()))?;
+            let status: Status = self.call(host, &Request::Status(StatusOf::default()))?;
             if format!("{status:?}").contains(words) {
                 return Ok(());
             }

@@ -7,7 +7,7 @@ use crate::agents::plan::{Operation, name};
 use crate::agents::site::Event;
 use crate::network::HostId;
 use villein_core::time::Duration;
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_rpc::request::ForceLeave;
 
 /// Time in which a failed backend is out of all load balancers.
@@ -78,7 +78,7 @@ impl Trial<'_> {
         let prune = self.pick([false, true]);
         self.world.trace(survivor, format_args!("OPERATION force-leave of all others, prune: {prune}"));
         for id in self.others(survivor) {
-            self.request(survivor, &AnyRequest::ForceLeave(ForceLeave { node: name(id).into(), prune }))?;
+            self.request(survivor, &Request::ForceLeave(ForceLeave { node: name(id).into(), prune }))?;
         }
 
         self.obligations[survivor.index()].has_forced_others_out = true;
@@ -101,7 +101,7 @@ impl Trial<'_> {
     /// Does what the package's two units do at a shutdown. The host stays off.
     fn shut_down(&mut self, id: HostId) -> Verdict {
         self.world.trace(id, "OPERATION drain -shutdown");
-        self.request(id, &AnyRequest::Retire)?;
+        self.request(id, &Request::Retire)?;
         let stop_of_services = self.rng.duration_below(REUNION);
         self.pass(stop_of_services)?;
 

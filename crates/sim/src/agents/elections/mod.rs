@@ -22,8 +22,9 @@ use crate::seed::Seed;
 use serde_json::{Value, json};
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::{AnyRequest, DutyList, Instances, InstancesOf};
-use villein_rpc::response::FromReply;
+use villein_rpc::Request;
+use villein_rpc::internal::{Instances, InstancesOf};
+use villein_rpc::response::{Duties, FromReply};
 
 const EPISODES: usize = 3;
 
@@ -288,8 +289,8 @@ impl<'a> Trial<'a> {
     fn misconception(&mut self, leader: HostId) -> Verdict<Option<String>> {
         let hosts = self.world.hosts.len();
         for id in self.ids() {
-            let list: DutyList = self.call(id, &AnyRequest::Duties)?;
-            let instances: Instances = self.call(id, &AnyRequest::Instances(InstancesOf::default()))?;
+            let list: Duties = self.call(id, &Request::Duties)?;
+            let instances: Instances = self.call(id, &Request::Instances(InstancesOf::default()))?;
             let holders = list.leases.iter().flat_map(|duty| &duty.holders).map(|holder| &holder.node);
             let named: Vec<String> = holders
                 .chain(instances.leaders.iter().map(|one| &one.node))
@@ -316,12 +317,12 @@ impl<'a> Trial<'a> {
     }
 
     /// A failed request gives the default.
-    fn call<T: FromReply + Default>(&mut self, host: HostId, request: &AnyRequest) -> Verdict<T> {
+    fn call<T: FromReply + Default>(&mut self, host: HostId, request: &Request) -> Verdict<T> {
         Ok(self.request(host, request)?.map(|body| decode(&body)).unwrap_or_default())
     }
 
     /// Returns the body of the reply, unless the request fails.
-    fn request(&mut self, host: HostId, request: &AnyRequest) -> Verdict<Option<Vec<u8>>> {
+    fn request(&mut self, host: HostId, request: &Request) -> Verdict<Option<Vec<u8>>> {
         let Some(conn) = self.world.send_plain(host, request) else { return Ok(None) };
         while self.world.is_waiting(conn) {
             self.pass(LOOK)?;
@@ -346,7 +347,7 @@ mod tests {
             .expect("each host has some")["duties"][0];
         (duty["priority"], duty["take_back"]) = (9.into(), true.into());
         trial.pass(trial.lease_time * 4).expect("no two hosts lead");
-        let list: DutyList = trial.call(last_by_name, &AnyRequest::Duties).expect("no two hosts lead");
+        let list: Duties = trial.call(last_by_name, &Request::Duties).expect("no two hosts lead");
         assert!(trial.leader().is_some_and(|leader| leader != last_by_name));
         assert_eq!(list.leases[0].waiting.len(), 15);
     }

@@ -9,8 +9,9 @@ use crate::network::{HostId, Latency, Network};
 use crate::seed::Seed;
 use serde_json::json;
 use villein_core::time::{Duration, Instant};
+use villein_rpc::Request;
+use villein_rpc::internal::Voters;
 use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest};
-use villein_rpc::internal::{AnyRequest, Voters};
 
 const ZONES: usize = 3;
 const BETWEEN_ZONES: Latency = Latency { base: Duration::from_millis(40), ..Latency::WAN };
@@ -45,9 +46,9 @@ pub(super) fn is_healthy(host: HostId) -> bool {
     ![SLOW, FIREWALLED].contains(&(host.index() % GROUP))
 }
 
-pub(super) fn put(key: &str, value: &str) -> AnyRequest {
+pub(super) fn put(key: &str, value: &str) -> Request {
     let ops = vec![KvOp { verb: "set".into(), key: key.into(), value: value.into(), ..KvOp::default() }];
-    AnyRequest::Kv(KvRequest { action: "txn".into(), ops, ..KvRequest::default() })
+    Request::Kv(KvRequest { action: "txn".into(), ops, ..KvRequest::default() })
 }
 
 /// One service is in the tag, and one in the catalog.
@@ -131,7 +132,7 @@ impl<'a> Fleet<'a> {
                 .or((!is_led).then(|| "the duty has no leader".to_owned()))
         })?;
         self.wait(|fleet| {
-            let voters: Voters = decode(&fleet.call(Fleet::client(0), &AnyRequest::Voters).ok()?);
+            let voters: Voters = decode(&fleet.call(Fleet::client(0), &Request::Voters).ok()?);
             let up = voters.voters.iter().filter(|voter| voter.why.is_empty()).count();
             (up != VOTERS as usize || !voters.change.is_empty()).then(|| format!("the voters are {voters:?}"))
         })
@@ -149,7 +150,7 @@ impl<'a> Fleet<'a> {
         (count > 0).then(|| format!("{count} files are outdated"))
     }
 
-    pub(super) fn send(&mut self, host: HostId, request: &AnyRequest) -> u64 {
+    pub(super) fn send(&mut self, host: HostId, request: &Request) -> u64 {
         self.world.send_plain(host, request).expect("commands run on hosts that are up")
     }
 
@@ -158,7 +159,7 @@ impl<'a> Fleet<'a> {
         self.world.env.replies.remove(&conn).map(|reply| reply.map_err(|why| why.to_string()))
     }
 
-    pub(super) fn call(&mut self, host: HostId, request: &AnyRequest) -> Result<Vec<u8>, String> {
+    pub(super) fn call(&mut self, host: HostId, request: &Request) -> Result<Vec<u8>, String> {
         let conn = self.send(host, request);
         self.wait(|fleet| fleet.world.is_waiting(conn).then(|| "the agent has not answered".to_owned()))?;
         self.reply(conn).ok_or("the agent has hung up")?

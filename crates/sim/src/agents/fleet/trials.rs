@@ -10,7 +10,7 @@ use villein_agent::internal::client::drain::{self, Answer, DrainClient, Order, T
 use villein_agent::internal::client::exec::Pace;
 use villein_agent::internal::model::drain::DrainReason;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_rpc::internal::kv::KvRequest;
 use villein_rpc::request::{Key, StatusOf};
 use villein_rpc::response::{Status, StatusFault};
@@ -90,8 +90,7 @@ impl Fleet<'_> {
         if let Err(why) = self.write(Fleet::client(0), OTHER, &"o".repeat(OTHER_BYTES)) {
             return (Err(why.clone()), Err(why));
         }
-        let read =
-            AnyRequest::Kv(KvRequest { action: "get".into(), key: OTHER.into(), ..KvRequest::default() });
+        let read = Request::Kv(KvRequest { action: "get".into(), key: OTHER.into(), ..KvRequest::default() });
         let (value, began) = (certificate(0), self.world.now);
         self.send(Fleet::client(0), &put(CERTIFICATE, &value));
         let mut reads = [0, 1, 2].map(|zone| (Fleet::client(zone), None::<(u64, Instant)>));
@@ -131,7 +130,7 @@ impl Fleet<'_> {
             self.ids().filter(|id| is_healthy(*id)).max_by_key(|id| name(*id)).expect("some are healthy");
         let (client, began) = (Fleet::client(zone(last) + 1), self.world.now);
         self.world.hosts[last.index()].clock_ahead = 60;
-        let reply = self.call(client, &AnyRequest::Status(StatusOf::default()));
+        let reply = self.call(client, &Request::Status(StatusOf::default()));
         self.world.hosts[last.index()].clock_ahead = 0;
         let Status { faults, .. } = decode(&reply?);
         let impaired: SortedSet<String> = self.ids().filter(|id| !is_healthy(*id)).map(name).collect();
@@ -175,10 +174,10 @@ impl Fleet<'_> {
             let answer = match step {
                 drain::Step::Change(request) => self.call(host, &request).map(|_| Answer::Done)?,
                 drain::Step::Await(barrier) => {
-                    Answer::Blockers(decode(&self.call(host, &AnyRequest::AwaitDrain(barrier.into()))?))
+                    Answer::Blockers(decode(&self.call(host, &Request::AwaitDrain(barrier.into()))?))
                 }
                 drain::Step::List(filter) => {
-                    Answer::Members(decode(&self.call(host, &AnyRequest::MembersFiltered(filter))?))
+                    Answer::Members(decode(&self.call(host, &Request::MembersFiltered(filter))?))
                 }
                 drain::Step::End(_) => return Ok(named),
             };
@@ -204,13 +203,10 @@ impl Fleet<'_> {
 
     fn rotate(&mut self) -> Outcome {
         let (key, began) = (|text: &str| Key { key: text.into() }, self.world.now);
-        let changes = [
-            AnyRequest::InstallKey(key(NEW_KEY)),
-            AnyRequest::UseKey(key(NEW_KEY)),
-            AnyRequest::RemoveKey(key(KEY)),
-        ];
+        let changes =
+            [Request::InstallKey(key(NEW_KEY)), Request::UseKey(key(NEW_KEY)), Request::RemoveKey(key(KEY))];
         for change in changes {
-            self.call(Fleet::client(0), &AnyRequest::ListKeys)?;
+            self.call(Fleet::client(0), &Request::ListKeys)?;
             self.call(Fleet::client(0), &change)?;
         }
         Ok(self.seconds_since(began))
@@ -253,7 +249,7 @@ impl Fleet<'_> {
             self.world.add_problem_handler(id);
         }
         self.pass(REST * 3);
-        let status: Status = decode(&self.call(Fleet::client(0), &AnyRequest::Status(StatusOf::default()))?);
+        let status: Status = decode(&self.call(Fleet::client(0), &Request::Status(StatusOf::default()))?);
         if !status.lists.iter().any(|list| list.title == "Notifying") {
             return Err("no host notifies".to_owned());
         }

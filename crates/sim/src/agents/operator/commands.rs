@@ -7,11 +7,11 @@ use crate::network::HostId;
 use villein_agent::internal::client::drain::{Answer, DrainClient, Order, Outcome, Step, Target};
 use villein_agent::internal::model::drain::DrainReason;
 use villein_core::time::Duration;
-use villein_rpc::Text;
 use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest};
-use villein_rpc::internal::{AnyRequest, ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent};
+use villein_rpc::internal::{ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent};
 use villein_rpc::request::{ForceLeave, StatusOf};
 use villein_rpc::response::{FromReply, Status};
+use villein_rpc::{Request, Text};
 use villein_sorted::internal::SortedSet;
 
 /// Longest time that any command or wait may take. It is also the `-timeout` of a drain.
@@ -36,8 +36,8 @@ fn untrue<T>(what: String) -> Verdict<T> {
     Err((Rule::ManualIsTrue, what))
 }
 
-fn margin(intent: &str) -> AnyRequest {
-    AnyRequest::Margin(MarginFor { intent: intent.into(), reserves: true })
+fn margin(intent: &str) -> Request {
+    Request::Margin(MarginFor { intent: intent.into(), reserves: true })
 }
 
 fn request_for(action: &str) -> ChangeVoters {
@@ -46,7 +46,7 @@ fn request_for(action: &str) -> ChangeVoters {
 
 impl Operator<'_> {
     /// Sends these requests at once, and waits for all replies.
-    pub(super) fn call_all(&mut self, requests: &[(HostId, AnyRequest)]) -> Verdict<Vec<Reply>> {
+    pub(super) fn call_all(&mut self, requests: &[(HostId, Request)]) -> Verdict<Vec<Reply>> {
         let conns: Vec<_> =
             requests.iter().map(|(host, request)| self.world.send_plain(*host, request)).collect();
         let end = self.world.now + PATIENCE * 2;
@@ -62,11 +62,7 @@ impl Operator<'_> {
             .collect())
     }
 
-    pub(super) fn call<T: FromReply>(
-        &mut self,
-        host: HostId,
-        request: AnyRequest,
-    ) -> Verdict<Result<T, Text>> {
+    pub(super) fn call<T: FromReply>(&mut self, host: HostId, request: Request) -> Verdict<Result<T, Text>> {
         Ok(self.call_all(&[(host, request)])?.remove(0).map(|body| decode(&body)))
     }
 
@@ -146,8 +142,8 @@ impl Operator<'_> {
         loop {
             let request = |(host, (_, step)): (&HostId, &(DrainClient, Step))| match step {
                 Step::Change(request) => Some((*host, request.clone())),
-                Step::Await(barrier) => Some((*host, AnyRequest::AwaitDrain(barrier.clone().into()))),
-                Step::List(filter) => Some((*host, AnyRequest::MembersFiltered(filter.clone()))),
+                Step::Await(barrier) => Some((*host, Request::AwaitDrain(barrier.clone().into()))),
+                Step::List(filter) => Some((*host, Request::MembersFiltered(filter.clone()))),
                 Step::End(_) => None,
             };
             let requests: Vec<_> = hosts.iter().zip(&runs).filter_map(request).collect();
@@ -176,7 +172,7 @@ impl Operator<'_> {
     /// Shuts these hosts down at once, as systemd does, and waits until they are off.
     pub(super) fn shut_down(&mut self, hosts: &[HostId]) -> Verdict {
         self.is_excused |= hosts.iter().any(|host| !self.drained.contains(host));
-        self.call_all(&hosts.iter().map(|host| (*host, AnyRequest::Retire)).collect::<Vec<_>>())?;
+        self.call_all(&hosts.iter().map(|host| (*host, Request::Retire)).collect::<Vec<_>>())?;
         self.pass(Duration::from_secs(1))?;
         for host in hosts {
             self.take_down(*host, Operation::Reboot(Duration::ZERO));
@@ -224,7 +220,7 @@ impl Operator<'_> {
     }
 
     pub(super) fn voters(&mut self) -> Verdict<Voters> {
-        Ok(self.call(self.any_host(), AnyRequest::Voters)?.unwrap_or_default())
+        Ok(self.call(self.any_host(), Request::Voters)?.unwrap_or_default())
     }
 
     /// Waits until `villein voters` shows no change, and all as up.
@@ -241,7 +237,7 @@ impl Operator<'_> {
         let votes =
             |all: &Voters| all.voters.iter().any(|voter| voter.node == name && voter.role != "learner");
         let has_voted = votes(&self.voters()?);
-        let request = AnyRequest::ForceLeave(ForceLeave { node: name.into(), prune: true });
+        let request = Request::ForceLeave(ForceLeave { node: name.into(), prune: true });
         self.call_all(&[(self.any_host(), request)])?;
         self.wait(|this| {
             let all = this.voters()?;
@@ -251,7 +247,7 @@ impl Operator<'_> {
     }
 
     fn change_voters(&mut self, host: HostId, change: ChangeVoters) -> Verdict<Result<VotersChanged, Text>> {
-        let result = self.call(host, AnyRequest::ChangeVoters(change))?;
+        let result = self.call(host, Request::ChangeVoters(change))?;
         self.world.trace(host, format_args!("RESULT {result:?}"));
         Ok(result)
     }
@@ -274,10 +270,7 @@ impl Operator<'_> {
             error.strip_prefix("these members are not alive: ").and_then(|rest| rest.split_once('.'))
         {
             for name in names.split(", ") {
-                self.call_all(&[(
-                    host,
-                    AnyRequest::ForceLeave(ForceLeave { node: name.into(), prune: true }),
-                )])?;
+                self.call_all(&[(host, Request::ForceLeave(ForceLeave { node: name.into(), prune: true }))])?;
             }
             result = self.change_voters(host, request_for("init"))?;
         }
@@ -324,8 +317,7 @@ impl Operator<'_> {
     /// Waits until `villein status` on this host advises a recovery.
     pub(super) fn await_advice_to_recover(&mut self, host: HostId) -> Verdict {
         self.wait(|this| {
-            let status: Status =
-                this.call(host, AnyRequest::Status(StatusOf::default()))?.unwrap_or_default();
+            let status: Status = this.call(host, Request::Status(StatusOf::default()))?.unwrap_or_default();
             let advises =
                 status.faults.iter().any(|fault| fault.remedy.to_string().contains("villein voters recover"));
             Ok((!advises).then(|| format!("status does not advise a recovery: {:?}", status.faults)))
@@ -383,7 +375,7 @@ impl Operator<'_> {
     }
 
     fn ask_store(&mut self, host: HostId, request: KvRequest) -> Verdict<Result<KvReply, Text>> {
-        let reply = self.call::<KvReply>(host, AnyRequest::Kv(request))?;
+        let reply = self.call::<KvReply>(host, Request::Kv(request))?;
         Ok(reply.and_then(|reply| if reply.code.is_empty() { Ok(reply) } else { Err(reply.why) }))
     }
 

@@ -5,8 +5,8 @@ use crate::agents::plan::Operation;
 use crate::network::HostId;
 use villein_core::crypto::Key;
 use villein_core::time::Duration;
-use villein_rpc::internal::{AnyRequest, Expel, Expelled};
-use villein_rpc::{Text, request};
+use villein_rpc::internal::{Expel, Expelled};
+use villein_rpc::{Request, Text, request};
 
 const LEADER_EXPELLED: &str = "the store's leader was expelled";
 const ENDED_IN_RECOVERY: &str = "an expulsion ended in a recovery";
@@ -35,7 +35,7 @@ impl Operator<'_> {
             self.hosts.iter().copied().find(|host| has_quorum && self.world.hosts[host.index()].runs_duty());
         self.is_excused = self.steady_leader.is_none();
         if self.planted == Some(Planted::NewKeyByRotation) {
-            self.call_all(&[(self.hosts[0], AnyRequest::InstallKey(body(&key)))])?;
+            self.call_all(&[(self.hosts[0], Request::InstallKey(body(&key)))])?;
             self.check_thief(thief, &key)?;
         }
         for step in ["seal", "install", "use", "finish"] {
@@ -95,8 +95,8 @@ impl Operator<'_> {
         }
         if self.rng.below(2) == 0 {
             let own = body(&self.new_key());
-            self.call_all(&[(thief, AnyRequest::InstallKey(own.clone()))])?;
-            self.call_all(&[(thief, AnyRequest::UseKey(own))])?;
+            self.call_all(&[(thief, Request::InstallKey(own.clone()))])?;
+            self.call_all(&[(thief, Request::UseKey(own))])?;
         }
         self.pass(Duration::from_secs(1))?;
         Ok(thief)
@@ -110,7 +110,7 @@ impl Operator<'_> {
     fn take_step(&mut self, host: HostId, request: &Expel) -> Verdict<Expelled> {
         let mut last = Expelled::default();
         self.wait(|this| {
-            let reply = this.call::<Expelled>(host, AnyRequest::Expel(request.clone()))?;
+            let reply = this.call::<Expelled>(host, Request::Expel(request.clone()))?;
             last = reply.clone().unwrap_or_default();
             // Gossip may not have taken the removal of an earlier thief to this host.
             let is_gone = |name: &&Text| this.hosts.iter().all(|host| **name != this.name(*host));
@@ -118,7 +118,7 @@ impl Operator<'_> {
                 last.hosts.iter().filter(|(_, why)| why.to_string().contains("villein force-leave"));
             let gone: Vec<Text> = removals.map(|(name, _)| name).filter(is_gone).cloned().collect();
             for node in gone {
-                this.call_all(&[(host, AnyRequest::ForceLeave(request::ForceLeave { node, prune: false }))])?;
+                this.call_all(&[(host, Request::ForceLeave(request::ForceLeave { node, prune: false }))])?;
             }
             Ok((!last.is_done).then(|| format!("{request:?} on {} ends with {reply:?}", this.name(host))))
         })?;
@@ -131,10 +131,10 @@ impl Operator<'_> {
         match self.rng.below(6) {
             0 => self.operate(host, Operation::Restart(Duration::ZERO)),
             1 => self.operate(thief, Operation::Restart(Duration::ZERO)),
-            2 => _ = self.world.send_plain(thief, &AnyRequest::ListKeys),
+            2 => _ = self.world.send_plain(thief, &Request::ListKeys),
             3 => {
                 let own = body(&self.new_key());
-                self.world.send_plain(thief, &AnyRequest::InstallKey(own));
+                self.world.send_plain(thief, &Request::InstallKey(own));
             }
             // Without a quorum, the stolen host could acknowledge a write that no other has.
             4 if has_quorum => self.write()?,

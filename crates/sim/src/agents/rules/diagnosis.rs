@@ -10,7 +10,7 @@ use crate::agents::site::frontend::Answer;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::{HostId, Transport};
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::{Status, StatusFault, verdict};
 use villein_sorted::internal::SortedMap;
@@ -81,7 +81,7 @@ impl Oracle {
                 for id in
                     hosts.map(|host| host.id).filter(|id| world.working(*id).is_some()).collect::<Vec<_>>()
                 {
-                    let conn = world.send_plain(id, &AnyRequest::Status(StatusOf::default()));
+                    let conn = world.send_plain(id, &Request::Status(StatusOf::default()));
                     self.diagnosis.questions.extend(conn.map(|conn| (conn, (id, problem, since))));
                 }
             }

@@ -10,7 +10,7 @@ use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::secrets::Value;
 use crate::network::HostId;
 use villein_agent::internal::model::out_of_service;
-use villein_rpc::internal::problems::{Status, StatusFault};
+use villein_rpc::response::{Status, StatusFault};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::agents) enum Defect {

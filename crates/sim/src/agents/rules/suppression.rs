@@ -14,9 +14,9 @@ use crate::agents::truth::history::End;
 use crate::agents::truth::instances::service_at;
 use crate::network::HostId;
 use villein_core::time::Duration;
-use villein_rpc::internal::AnyRequest;
-use villein_rpc::internal::problems::Status;
+use villein_rpc::Request;
 use villein_rpc::request::StatusOf;
+use villein_rpc::response::Status;
 
 /// Pause between two questions for `status`. It is also the time for an answer.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -75,7 +75,7 @@ pub(in crate::agents) fn unnotified(
 }
 
 fn ask(world: &mut SiteWorld<'_>, host: HostId) -> Vec<Problem> {
-    let conn = world.send_plain(host, &AnyRequest::Status(StatusOf::default())).expect("its agent runs");
+    let conn = world.send_plain(host, &Request::Status(StatusOf::default())).expect("its agent runs");
     world.run_until(world.now + PAUSE);
     let reply = world.env.replies.remove(&conn).expect("status answers in time");
     let status: Status = decode(&reply.expect("status does not fail"));

@@ -14,7 +14,7 @@ use villein_agent::internal::io::Input;
 use villein_agent::internal::model::drain::DrainReason;
 use villein_agent::io::{Caller, Conn, ConnEvent, ConnOp};
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::{AnyRequest, ChangeVoters, Deregister, Register};
+use villein_rpc::internal::{ChangeVoters, Deregister, Register};
 use villein_rpc::request::{Handshake, StatusOf, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{FromReply, Status};
 use villein_rpc::{Request, Response, Session, Text};
@@ -141,13 +141,13 @@ impl SiteWorld<'_> {
         let Some((conn, mut session)) = self.connect(host) else { return };
         let id = format!("r{slot}").into();
         let request = match ttl {
-            None => AnyRequest::Deregister(Deregister { id }),
+            None => Request::Deregister(Deregister { id }),
             Some(seconds) => {
                 let (port, ttl) = (
                     registered_port(slot).into(),
                     if seconds > 0 { format!("{seconds}s") } else { String::new() },
                 );
-                AnyRequest::Register(Register {
+                Request::Register(Register {
                     name: self.hosts[host.index()].spell(service_at(registered_port(slot))).into(),
                     id,
                     port,
@@ -170,7 +170,7 @@ impl SiteWorld<'_> {
         let names = self.hosts.iter().map(|host| name(host.id).into()).collect();
         let source = source.unwrap_or_default();
         let request = ChangeVoters { action: action.into(), names, is_confirmed: true, source };
-        self.send_plain(HostId(0), &AnyRequest::ChangeVoters(request))
+        self.send_plain(HostId(0), &Request::ChangeVoters(request))
     }
 
     pub(super) fn set_tag(&mut self, host: HostId, value: u8) {
@@ -206,9 +206,9 @@ impl SiteWorld<'_> {
     }
 
     /// Sends a request on a connection of its own, and returns the number of that.
-    pub(in crate::agents) fn send_plain(&mut self, host: HostId, request: &AnyRequest) -> Option<u64> {
+    pub(in crate::agents) fn send_plain(&mut self, host: HostId, request: &Request) -> Option<u64> {
         let ((conn, mut session), mut bytes) = (self.connect(host)?, Vec::new());
-        villein_rpc::internal::ask(&mut session, request, &mut bytes);
+        session.ask(request, &mut bytes);
         self.post(host, Duration::ZERO, Message::Data(Conn::Rpc(conn), bytes));
         self.env.clients.insert(conn, Client { host, session, command: Command::Plain });
         Some(conn)
@@ -329,12 +329,12 @@ impl SiteWorld<'_> {
 
     fn take_step(&mut self, conn: u64, step: Step) {
         let is_first = matches!(step, Step::Change(_));
-        let (request, answer): (AnyRequest, fn(&[u8]) -> Answer) = match step {
+        let (request, answer): (Request, fn(&[u8]) -> Answer) = match step {
             Step::Change(request) => (request, |_| Answer::Done),
             Step::Await(barrier) => {
-                (AnyRequest::AwaitDrain(barrier.into()), |body| Answer::Blockers(decode(body)))
+                (Request::AwaitDrain(barrier.into()), |body| Answer::Blockers(decode(body)))
             }
-            Step::List(filter) => (AnyRequest::MembersFiltered(filter), |body| Answer::Members(decode(body))),
+            Step::List(filter) => (Request::MembersFiltered(filter), |body| Answer::Members(decode(body))),
             Step::End(outcome) => return self.finish(conn, Some(&outcome)),
         };
         let mut client = self.env.clients.remove(&conn).expect("it waits");
@@ -342,7 +342,7 @@ impl SiteWorld<'_> {
             drain.decode = answer;
         }
         let mut bytes = Vec::new();
-        villein_rpc::internal::ask(&mut client.session, &request, &mut bytes);
+        client.session.ask(&request, &mut bytes);
         let pause = if is_first { Duration::ZERO } else { self.hosts[client.host.index()].command_pause };
         self.post(client.host, pause, Message::Data(Conn::Rpc(conn), bytes));
         self.env.clients.insert(conn, client);

@@ -13,7 +13,7 @@ use crate::network::HostId;
 use villein_agent::internal::io::{Input, Preflight, Review, ReviewRequest};
 use villein_agent::io::{FileContents, Signal};
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_rpc::internal::reload::{Reload, ReloadReport};
 use villein_sorted::internal::SortedSet;
 
@@ -157,7 +157,7 @@ impl SiteWorld<'_> {
         host.write_template();
 
         let flags = Reload { is_forced: is_forced || self.has(Fault::AlwaysForced), ..Reload::default() };
-        let Some(conn) = self.send_plain(id, &AnyRequest::Reload(flags)) else { return };
+        let Some(conn) = self.send_plain(id, &Request::Reload(flags)) else { return };
         let began = self.now;
         let editions = &mut self.hosts[id.index()].editions;
         // An agent that has yet to read its templates gets the new one without a preview, and without checks.

@@ -7,7 +7,8 @@ use crate::agents::world::Message;
 use crate::network::HostId;
 use villein_agent::io::Conn;
 use villein_core::time::Instant;
-use villein_rpc::internal::{AnyRequest, InstancesOf};
+use villein_rpc::Request;
+use villein_rpc::internal::InstancesOf;
 use villein_rpc::request::{CoordinateOf, Doctor, MemberFilter, Monitor, Query, Stream, Why};
 
 /// A command that waits for its agent.
@@ -22,26 +23,23 @@ impl SiteWorld<'_> {
     pub(super) fn inspect(&mut self, id: HostId, choice: u8) {
         let node = || name(HostId(u32::from(choice) % self.hosts.len() as u32)).into();
         let all = [
-            AnyRequest::Members,
-            AnyRequest::MembersFiltered(MemberFilter {
-                status: "alive|left".into(),
-                ..MemberFilter::default()
-            }),
-            AnyRequest::Instances(InstancesOf::default()),
-            AnyRequest::Resolve(InstancesOf::default()),
-            AnyRequest::Doctor(Doctor::default()),
-            AnyRequest::Audit(Doctor::default()),
-            AnyRequest::Why(Why { node: node() }),
-            AnyRequest::GetCoordinate(CoordinateOf { node: node() }),
-            AnyRequest::Duties,
-            AnyRequest::Voters,
-            AnyRequest::Stats,
-            AnyRequest::Config,
-            AnyRequest::ListKeys,
-            AnyRequest::Watch,
-            AnyRequest::Stream(Stream { filter: "*".into() }),
-            AnyRequest::Monitor(Monitor { log_level: "debug".into() }),
-            AnyRequest::Query(Query { name: "load".into(), request_ack: true, ..Query::default() }),
+            Request::Members,
+            Request::MembersFiltered(MemberFilter { status: "alive|left".into(), ..MemberFilter::default() }),
+            Request::Instances(InstancesOf::default()),
+            Request::Resolve(InstancesOf::default()),
+            Request::Doctor(Doctor::default()),
+            Request::Audit(Doctor::default()),
+            Request::Why(Why { node: node() }),
+            Request::GetCoordinate(CoordinateOf { node: node() }),
+            Request::Duties,
+            Request::Voters,
+            Request::Stats,
+            Request::Config,
+            Request::ListKeys,
+            Request::Watch,
+            Request::Stream(Stream { filter: "*".into() }),
+            Request::Monitor(Monitor { log_level: "debug".into() }),
+            Request::Query(Query { name: "load".into(), request_ack: true, ..Query::default() }),
         ];
         let request = &all[usize::from(choice) % all.len()];
         let Some(conn) = self.send_plain(id, request) else { return };

@@ -15,7 +15,8 @@ use villein_agent::internal::client::exec::Pace;
 use villein_agent::internal::io::Input;
 use villein_agent::io::Signal;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::{AnyRequest, MoveDuty};
+use villein_rpc::Request;
+use villein_rpc::internal::MoveDuty;
 
 pub(super) const UNIT: &str = "villein.service";
 
@@ -163,7 +164,7 @@ impl SiteWorld<'_> {
             Operation::MoveDuty => {
                 self.send_plain(
                     id,
-                    &AnyRequest::MoveDuty(MoveDuty { name: DUTY.into(), ..MoveDuty::default() }),
+                    &Request::MoveDuty(MoveDuty { name: DUTY.into(), ..MoveDuty::default() }),
                 );
             }
             Operation::ChangeKeys(change, is_forced) => self.change_keys(id, change, is_forced),

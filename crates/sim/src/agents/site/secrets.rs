@@ -11,7 +11,7 @@ use villein_agent::internal::io::Action;
 use villein_agent::io::{ConnOp, FileOp, KeepOp, StoreOp};
 use villein_core::crypto::Key;
 use villein_core::time::Instant;
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest, code, mode};
 
 pub(super) const PREFIX: &str = "secret/";
@@ -126,7 +126,7 @@ impl SiteWorld<'_> {
         if !self.env.plan.features.has_secrets {
             return None;
         }
-        let conn = self.send_plain(host, &AnyRequest::Kv(request))?;
+        let conn = self.send_plain(host, &Request::Kv(request))?;
         let keys = self.possible_keys(host);
         self.env.secret_clients.calls.push(Call { conn, host, slot, kind, sent: self.now, keys });
         Some(conn)

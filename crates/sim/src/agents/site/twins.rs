@@ -16,7 +16,8 @@ use villein_agent::internal::io::Input;
 use villein_agent::internal::model::drain::DrainReason;
 use villein_agent::io::{Conn, ConnEvent, ConnOp};
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::{AnyRequest, Deregister};
+use villein_rpc::Request;
+use villein_rpc::internal::Deregister;
 
 pub(in crate::agents) const POOL: &str = "pool";
 
@@ -56,7 +57,7 @@ impl SiteWorld<'_> {
                 Some(self.put(id, &format!("deregister/{}", twin_id(twin)), ""))
             }
             Operation::DeregisterTwin(twin, true) => {
-                self.send_plain(id, &AnyRequest::Deregister(Deregister { id: twin_id(twin).into() }))
+                self.send_plain(id, &Request::Deregister(Deregister { id: twin_id(twin).into() }))
             }
             Operation::DrainTwin(twin, is_on) => self.drain_twin(id, twin, is_on),
             _ => unreachable!("{operation:?} is not about twins"),

@@ -6,7 +6,7 @@ use crate::agents::plan::{Ending, Plan, Store};
 use crate::agents::{bootstrap, elections, operator, run};
 use crate::seed::Seed;
 use villein_agent::internal::config::raw::all_settings;
-use villein_rpc::internal::AnyRequest;
+use villein_rpc::Request;
 use villein_sorted::internal::SortedSet;
 
 /// Rounds with a world of each kind, after which all that is still unused counts as forgotten.
@@ -76,7 +76,7 @@ const UNUSED_COMMANDS: [Exemption; 7] = [
 fn each_setting_and_command_is_in_a_world_or_has_a_reason() {
     let settings = all_settings().into_iter().map(|setting| setting.key).collect();
     let mut settings = Table::new(settings, &UNUSED_SETTINGS);
-    let mut commands = Table::new(AnyRequest::COMMANDS.iter().copied().collect(), &UNUSED_COMMANDS);
+    let mut commands = Table::new(Request::COMMANDS.iter().copied().collect(), &UNUSED_COMMANDS);
 
     for round in 0..ROUNDS {
         for usage in worlds(round) {

@@ -21,7 +21,7 @@ use crate::text::time::time;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use villein_core::text::Text;
-use villein_rpc::internal::problems::Status;
+use villein_rpc::response::Status;
 use villein_sorted::internal::SortedSet;
 
 /// The instances that a client asks for.

@@ -29,7 +29,8 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_rpc::internal::{AnyReply, Expel, Expelled};
+use villein_rpc::Reply;
+use villein_rpc::internal::{Expel, Expelled};
 
 #[derive(Debug)]
 pub(super) struct Expulsion {
@@ -235,7 +236,7 @@ impl Expulsion {
             cx.log(Level::Warn, "agent", &format!("key replacement: {news}"));
         }
         let reply = Expelled { is_done, ..running.reply };
-        cx.respond(running.client, Response::Body(AnyReply::Expelled(reply)));
+        cx.respond(running.client, Response::Body(Reply::Expelled(reply)));
     }
 }
 

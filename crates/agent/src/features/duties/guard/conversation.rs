@@ -5,7 +5,6 @@
 use super::protocol::GuardStatus;
 use super::{GuardInput, Input, Nanos};
 use villein_core::text::Text;
-use villein_rpc::internal;
 use villein_rpc::request::{Lock, LockState, Request, Stop};
 use villein_rpc::response::{Held, LeaseRecord};
 use villein_rpc::{Record, Response, Session};
@@ -69,7 +68,7 @@ impl Conversation {
     /// Reports the status of a duty's guard, and subscribes to orders. Agents before release 0.5 close the connection.
     pub fn report(&mut self, name: Text, status: &GuardStatus) -> Vec<u8> {
         let mut bytes = Vec::new();
-        internal::ask(&mut self.session, &status.request(name), &mut bytes);
+        self.session.ask(&status.request(name), &mut bytes);
         bytes
     }
 

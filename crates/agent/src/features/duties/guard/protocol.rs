@@ -10,7 +10,8 @@ use crate::model::floating::AddressGroup;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use villein_core::text::Text;
-use villein_rpc::internal::{AnyRequest, GuardReport};
+use villein_rpc::Request;
+use villein_rpc::internal::GuardReport;
 
 /// The variable with a guard's [`DutySpec`].
 pub const DUTY: &str = "VILLEIN_GUARD_DUTY";
@@ -195,8 +196,8 @@ impl GuardStatus {
     }
 
     /// The request that reports this for a duty.
-    pub fn request(&self, name: Text) -> AnyRequest {
-        AnyRequest::GuardReport(GuardReport { name, status: encode(self).into() })
+    pub fn request(&self, name: Text) -> Request {
+        Request::GuardReport(GuardReport { name, status: encode(self).into() })
     }
 }
 
