@@ -289,7 +289,7 @@ pub const UDP_RECEIVE_BUFFER: usize = 2 << 20;
 pub const ADDRESS_NEWS: usize = 4096;
 
 /// Bytes of the kernel's answer about a socket: the part that is read comes first and has 88, the rest may be cut.
-pub const SOCKET_ANSWER: usize = villein_rpc::internal::sockets::ANSWER;
+pub const SOCKET_ANSWER: usize = villein_rpc::sockets::ANSWER;
 
 /// Bytes of the kernel's table of sockets that are read for one client, where the kernel cannot be asked for one socket.
 /// That is some thousand connections, and takes milliseconds; the user of a client further down stays unknown.

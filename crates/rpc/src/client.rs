@@ -11,7 +11,7 @@ mod patience;
 mod work;
 
 use crate::dial::{self, ConnectError};
-use crate::internal::{ChangeVoters, MoveDuty, Moved, VotersChanged};
+use crate::duties::{MoveDuty, Moved};
 use crate::request::{
     Auth, CoordinateOf, Doctor, Ended, Exec, ForceLeave, Handshake, Join, Key, Lock, MemberFilter, Monitor,
     Query, Request, Respond, StatusOf, Stop, Stream, TagChange, UserEvent, VERSION, Why,
@@ -23,6 +23,7 @@ use crate::response::{
 use crate::session::{Response, Session};
 use crate::system::os_words;
 use crate::text::Text;
+use crate::voters::{ChangeVoters, VotersChanged};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};

@@ -1,9 +1,12 @@
-//! Messages between a client and an agent.
+//! An implementation detail of Villein: the messages between a client and an agent.
 //!
 //! [`request`] and [`response`] are the typed messages and their encoding; [`framing`] finds the messages in a byte
 //! stream, and [`session`] tells answers from records. These modules do no input or output, so the agent can use them as a pure state machine. [`client`] is the
 //! client for programs that may block, such as the command line and tests. The agent decides what a message does, and
 //! the command line how an answer is shown.
+//!
+//! A new request is a row of `requests!` in [`request`], and a new reply is a row of `replies!` in [`response`]. Their
+//! bodies are declared with `records!`, in the module of their subject.
 //!
 //! Invariant: received bytes cost at most what [`framing::Limits`] allows, and text that is not UTF-8 passes through
 //! unchanged in both directions.
@@ -19,14 +22,26 @@
 //! ```
 
 pub mod client;
+pub mod config;
+pub mod drain;
+pub mod duties;
+pub mod enrollment;
+pub mod expel;
 pub mod framing;
-#[doc(hidden)]
-pub mod internal;
+pub mod instances;
+pub mod kv;
+pub mod listener;
+pub mod outline;
+pub mod release;
+pub mod reload;
 pub mod request;
 pub mod response;
 pub mod session;
-#[doc(hidden)]
+#[cfg(target_os = "linux")]
+pub mod sockets;
 pub mod system;
+pub mod voters;
+pub mod watch;
 
 mod decode;
 mod dial;

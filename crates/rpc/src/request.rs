@@ -149,53 +149,53 @@ requests! {
     /// `get-coordinate`: the network coordinate of a member.
     GetCoordinate(CoordinateOf) = "get-coordinate" => Body,
     /// `instances`: all members, and the instances that their tags do not carry.
-    Instances(crate::internal::InstancesOf) = "instances" => Body,
+    Instances(crate::instances::InstancesOf) = "instances" => Body,
     /// `register`: add or replace an instance on the agent's host.
-    Register(crate::internal::Register) = "register" => Header,
+    Register(crate::instances::Register) = "register" => Header,
     /// `deregister`: remove such an instance.
-    Deregister(crate::internal::Deregister) = "deregister" => Header,
+    Deregister(crate::instances::Deregister) = "deregister" => Header,
     /// `await-drain`: like `heed`, but the reply also has notes, which are no failure.
-    AwaitDrain(crate::internal::AwaitDrain) = "await-drain" => Body,
+    AwaitDrain(crate::drain::AwaitDrain) = "await-drain" => Body,
     /// `guard-status`: the guard of a duty reports its status. The agent's orders follow as lines, like those of `monitor`.
-    GuardReport(crate::internal::GuardReport) = "guard-status" => Header,
+    GuardReport(crate::duties::GuardReport) = "guard-status" => Header,
     /// `watch`: subscribe to all that a program follows, at once and without gaps.
     Watch = "watch" => Header,
     /// `resolve`: the instances of services, wherever they travel, with the state that decides about traffic.
-    Resolve(crate::internal::InstancesOf) = "resolve" => Body,
+    Resolve(crate::instances::InstancesOf) = "resolve" => Body,
     /// `move-duty`: hand a duty to a standby, and wait until that host leads.
-    MoveDuty(crate::internal::MoveDuty) = "move-duty" => Body,
+    MoveDuty(crate::duties::MoveDuty) = "move-duty" => Body,
     /// `dismiss`: declare that a service has vanished on purpose.
-    Dismiss(crate::internal::Dismiss) = "dismiss" => Header,
+    Dismiss(crate::instances::Dismiss) = "dismiss" => Header,
     /// `voters`: the voters, and the progress of their change.
     Voters = "voters" => Body,
     /// `change-voters`: create the store, choose its voters, or recover its quorum.
-    ChangeVoters(crate::internal::ChangeVoters) = "change-voters" => Body,
+    ChangeVoters(crate::voters::ChangeVoters) = "change-voters" => Body,
     /// `kv`: read or write keys. Later requests do not wait for its reply.
-    Kv(crate::internal::kv::KvRequest) = "kv" => Body,
+    Kv(crate::kv::KvRequest) = "kv" => Body,
     /// `state`: whether the agent's view is complete, as soon as that differs from what the client knows.
-    State(crate::internal::AgentState) = "state" => Body,
+    State(crate::watch::AgentState) = "state" => Body,
     /// `ack`: the client still runs. From the first one on, its leases are renewed only while it answers each renewal.
     Ack = "ack" => Header,
     /// `token`: a join token for the agent's cluster.
     Token = "token" => Body,
     /// `join-token`: store a join token, and restart if that is needed to use it.
-    JoinToken(crate::internal::Token) = "join-token" => Header,
+    JoinToken(crate::enrollment::Token) = "join-token" => Header,
     /// `encrypt`: have a lone agent without encryption store this key and restart.
     Encrypt(Key) = "encrypt" => Header,
     /// `reset`: leave the cluster, discard its state and restart.
     Reset = "reset" => Header,
     /// `drain-with-reason`: begin or renew a drain, and record why.
-    DrainWithReason(crate::internal::DrainWithReason) = "drain-with-reason" => Header,
+    DrainWithReason(crate::drain::DrainWithReason) = "drain-with-reason" => Header,
     /// `margin`: whether the quorum would hold without this host, and without all others that are drained or away.
-    Margin(crate::internal::MarginFor) = "margin" => Body,
+    Margin(crate::voters::MarginFor) = "margin" => Body,
     /// `exec-signed`: like `exec`, for a client that can sign. The target's nonce follows as a line, like those of `monitor`.
     ExecSigned(Exec) = "exec-signed" => Header,
     /// `exec-proof`: the signature for that nonce.
-    ExecProof(crate::internal::ExecProof) = "exec-proof" => Header,
+    ExecProof(ExecProof) = "exec-proof" => Header,
     /// `expel`: take a step of replacing a compromised key on this host.
-    Expel(crate::internal::Expel) = "expel" => Body,
+    Expel(crate::expel::Expel) = "expel" => Body,
     /// `dismiss-moves`: declare that the recent failovers of a duty were no fault.
-    DismissMoves(crate::internal::DismissMoves) = "dismiss-moves" => Header,
+    DismissMoves(crate::duties::DismissMoves) = "dismiss-moves" => Header,
     /// `notify-test`: run this host's handlers of `problem` with a test message.
     NotifyTest = "notify-test" => Header,
     /// `config`: the settings in effect, with their sources.
@@ -203,7 +203,7 @@ requests! {
     /// `audit`: what is exposed on these hosts, for `doctor -security`.
     Audit(Doctor) = "audit" => Body,
     /// `reload`: the effect of the configuration on disk, and unless that is harmful, a reload.
-    Reload(crate::internal::reload::Reload) = "reload" => Body,
+    Reload(crate::reload::Reload) = "reload" => Body,
 }
 
 records! {
@@ -309,6 +309,14 @@ records! {
         pub input: Option<Vec<u8>> = "Input",
         /// Name of the requesting user, for the log of the other host.
         pub user: Text = "User",
+    }
+
+    /// Body of `exec-proof`.
+    pub struct ExecProof {
+        /// The `Seq` of the `exec-signed` request.
+        pub exec: u64 = "Exec",
+        /// The selector and the signature (exec.md 3). The agent forwards them unread.
+        pub proof: Vec<u8> = "Proof",
     }
 
     /// Body of `doctor`.

@@ -47,6 +47,8 @@ pub mod refusal {
     pub const STREAM_EXISTS: &str = "Stream with given sequence exists";
     /// A second `monitor` on a connection.
     pub const MONITOR_EXISTS: &str = "Monitor already exists";
+    /// Beginning of the refusal for a client that may not make a request.
+    pub const PERMISSION_DENIED: &str = "permission denied: ";
 
     /// Refusals that an agent sends without reading the body of the request. No body follows them, not even for
     /// commands whose answer otherwise has a body with an error.
@@ -219,29 +221,29 @@ replies! {
     /// Reply to `status`.
     Status(Status),
     /// Reply to `instances`.
-    Instances(crate::internal::Instances),
+    Instances(crate::instances::Instances),
     /// Reply to `move-duty`.
-    Moved(crate::internal::Moved),
+    Moved(crate::duties::Moved),
     /// Reply to `voters`.
-    Voters(crate::internal::Voters),
+    Voters(crate::voters::Voters),
     /// Reply to `change-voters`.
-    VotersChanged(crate::internal::VotersChanged),
+    VotersChanged(crate::voters::VotersChanged),
     /// Reply to `token`.
-    Token(crate::internal::Token),
+    Token(crate::enrollment::Token),
     /// Reply to `config`.
-    Config(crate::internal::config::Configuration),
+    Config(crate::config::Configuration),
     /// Reply to `reload`.
-    Reload(crate::internal::reload::ReloadReport),
+    Reload(crate::reload::ReloadReport),
     /// Interim reply to `reload`.
-    ReloadProgress(crate::internal::reload::Progress),
+    ReloadProgress(crate::reload::Progress),
     /// Reply to `kv`.
-    Kv(crate::internal::kv::KvReply),
+    Kv(crate::kv::KvReply),
     /// Reply to `state`.
-    State(crate::internal::AgentState),
+    State(crate::watch::AgentState),
     /// Reply to `margin`.
-    Margin(crate::internal::Margin),
+    Margin(crate::voters::Margin),
     /// Reply to `expel`.
-    Expelled(crate::internal::Expelled),
+    Expelled(crate::expel::Expelled),
 }
 
 /// Reasons why an agent cannot know all members.

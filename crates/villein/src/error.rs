@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::{error, fmt, io};
 use villein_rpc::Text;
-use villein_rpc::internal::{NO_VOTERS, PERMISSION_DENIED};
-use villein_rpc::response::refusal;
+use villein_rpc::response::refusal::{self, PERMISSION_DENIED};
+use villein_rpc::voters::NO_VOTERS;
 
 /// Why an operation has failed.
 #[derive(Clone, Debug)]

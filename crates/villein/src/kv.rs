@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::shared::{Handle, stream};
 use std::fmt;
 use villein_rpc::Request;
-use villein_rpc::internal::kv::{KvEntry, KvOp, KvReply, KvRequest, code};
+use villein_rpc::kv::{KvEntry, KvOp, KvReply, KvRequest, code};
 
 /// Access to the cluster's keys. Reads and writes are linearizable, and fail with [`Error::NotReady`] after 6 s without a quorum.
 ///

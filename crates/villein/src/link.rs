@@ -17,7 +17,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
-use villein_rpc::internal::listener;
+use villein_rpc::listener;
 
 /// Pause between two attempts to connect. A restart of the agent must fit into a lease.
 const RETRY: Duration = Duration::from_millis(100);

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use villein_rpc::Request;
-use villein_rpc::internal::{AwaitDrain, Instances, InstancesOf, Listed, Register, unasked};
+use villein_rpc::drain::{AwaitDrain, unasked};
+use villein_rpc::instances::{Instances, InstancesOf, Listed, Register};
 use villein_rpc::request::DrainService;
 use villein_rpc::response::Finding;
 

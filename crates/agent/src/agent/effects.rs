@@ -25,7 +25,7 @@ use villein_core::internal::{
 use villein_core::io as node_io;
 use villein_core::member::Status;
 use villein_core::text::Text;
-use villein_rpc::internal::Voters;
+use villein_rpc::voters::Voters;
 
 impl Agent {
     pub(super) fn apply_effects(&mut self, out: &mut Outbox) {

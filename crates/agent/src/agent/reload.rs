@@ -13,7 +13,7 @@ use crate::records::config::Setback;
 use crate::render::given_templates::GivenTemplates;
 use crate::text::escape;
 use villein_core::note::Level;
-use villein_rpc::internal::reload::Reload;
+use villein_rpc::reload::Reload;
 
 impl Agent {
     pub(super) fn read_config(&mut self, waiter: Option<(RequestId, EnrollmentChange)>, out: &mut Outbox) {

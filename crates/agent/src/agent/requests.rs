@@ -17,7 +17,7 @@ use villein_core::command::{CommandError, Reply};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::Request as Body;
-use villein_rpc::internal::AwaitDrain;
+use villein_rpc::drain::AwaitDrain;
 use villein_rpc::request::Lock;
 use villein_rpc::response::refusal;
 

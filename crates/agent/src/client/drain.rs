@@ -7,7 +7,7 @@ use crate::model::out_of_service::OutOfService;
 use crate::model::problem::{Code, listed};
 use crate::model::remedy;
 use crate::model::service::{Instance, ServiceName, State};
-use villein_rpc::internal::{DrainWithReason, NEEDS_VOTE, unasked};
+use villein_rpc::drain::{DrainWithReason, NEEDS_VOTE, unasked};
 use villein_rpc::request::{Drain, DrainService, Heed, MemberFilter};
 use villein_rpc::response::{Duties, Finding, Member, Stats, Status, refusal};
 use villein_rpc::{Request, Text};

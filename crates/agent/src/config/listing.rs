@@ -18,7 +18,7 @@ use crate::io::ConfigFile;
 use crate::model::tags::is_reserved;
 use serde_json::Value;
 use villein_core::text::Text;
-use villein_rpc::internal::config::{ConfigValue, Configuration};
+use villein_rpc::config::{ConfigValue, Configuration};
 use villein_sorted::internal::{SortedMap, StableSort};
 
 /// What these files configure without an agent. `Err` is the message for the operator.

@@ -106,7 +106,7 @@ pub(crate) enum Effect {
     /// Ask the store's leader whether it works.
     InspectStore,
     /// Give `status` the result; `None` if this agent could not ask.
-    StoreInspected(Option<Box<villein_rpc::internal::Voters>>),
+    StoreInspected(Option<Box<villein_rpc::voters::Voters>>),
     /// Record how a handler of `problem` has ended: its program, and the reason if it has failed.
     HandlerEnded(String, Option<String>),
     /// The members of the snapshot that have not answered count as failed.

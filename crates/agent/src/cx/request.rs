@@ -14,7 +14,7 @@ use std::sync::Arc;
 use villein_core::internal::store::kv;
 use villein_core::io::StreamId;
 use villein_core::text::Text;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 use villein_rpc::response::{ExecRecord, LeaseRecord, Status};
 use villein_rpc::{Reply, Request as RpcRequest};
 

@@ -5,7 +5,7 @@
 use crate::model::marker::Marker;
 use crate::model::service::{Provider, Services};
 use std::net::{IpAddr, SocketAddr};
-use villein_rpc::internal::HttpsListener;
+use villein_rpc::instances::HttpsListener;
 use villein_text::address::split_port;
 
 /// The port of a listening address, if clients reach it at the member's `own` IP address.

@@ -18,7 +18,7 @@ use serde_json::Value;
 use std::path::Path;
 use villein_core::crypto::Keyring;
 use villein_rpc::Reply;
-use villein_rpc::internal::config::Configuration;
+use villein_rpc::config::Configuration;
 
 const KEY: &str = "encrypt_key";
 

@@ -14,8 +14,8 @@ use crate::text::time::span;
 use villein_core::internal::store::{Leadership, Link, Observation, Phase};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::{VoterInfo, Voters};
 use villein_rpc::response::StatusItem;
+use villein_rpc::voters::{VoterInfo, Voters};
 
 /// What this host knows without asking.
 pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Problem> {

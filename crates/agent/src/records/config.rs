@@ -12,7 +12,7 @@ use crate::io::preflight::ReviewRequest;
 use crate::limits::{CONFIG_INVALID_GRACE, CONFIG_REVIEW, CONFIG_REVIEW_WARNED};
 use std::path::{Path, PathBuf};
 use villein_core::time::Instant;
-use villein_rpc::internal::reload::PRIVATE_COPIES;
+use villein_rpc::reload::PRIVATE_COPIES;
 
 /// The outcome of the last reload, and the state of the files since.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use crate::model::https;
 use crate::model::service::{Health, ServiceName, Services};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use villein_rpc::internal::HttpsListener;
+use villein_rpc::instances::HttpsListener;
 use villein_rpc::response::Member;
 pub use villein_template::internal::{Lookup, Values};
 use villein_template::internal::{Names, Reads};

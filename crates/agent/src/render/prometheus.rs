@@ -7,7 +7,7 @@ use crate::model::tags::is_reserved;
 use serde_json::{Map, Value};
 use std::net::SocketAddr;
 use villein_core::text::Text;
-use villein_rpc::internal::HttpsListener;
+use villein_rpc::instances::HttpsListener;
 use villein_sorted::internal::{SortedSet, StableSort};
 
 /// Labels that Prometheus or this file gives a meaning of its own. A tag with such a name gets `tag_` before it, so that

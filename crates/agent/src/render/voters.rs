@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use villein_core::internal::store::kv::limits;
 use villein_rpc::Text;
-use villein_rpc::internal::{VoterInfo, Voters};
+use villein_rpc::voters::{VoterInfo, Voters};
 
 /// What the leader has not said is `null`.
 pub fn json(all: &Voters) -> Value {

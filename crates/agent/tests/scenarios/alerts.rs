@@ -8,7 +8,7 @@ use crate::voters::{CLIENT, assert_has, cluster, initialized, kill, problems, se
 use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ConfigFile, Signal};
-use villein_rpc::internal::GuardReport;
+use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Drain, Lock, Request, Stop};
 
 fn settings() -> Value {

@@ -9,7 +9,7 @@ use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Conn, ConnEvent};
 use villein_rpc::Request;
-use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest};
+use villein_rpc::kv::{KvOp, KvReply, KvRequest};
 use villein_rpc::request::{Monitor, Stream};
 
 const VALUE: usize = 512 << 10;

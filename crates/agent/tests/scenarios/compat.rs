@@ -10,7 +10,7 @@ use villein_core::internal::Snapshot;
 use villein_core::snapshot::Restored;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -9,7 +9,7 @@ use crate::voters::{CLIENT, KEY, ask_on, assert_has, codes, initialized, kill, p
 use serde_json::{Value, json};
 use villein_core::crypto::Key;
 use villein_rpc::Request;
-use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest, code, mode};
+use villein_rpc::kv::{KvOp, KvReply, KvRequest, code, mode};
 
 const VOTER: usize = 0;
 const HOLDER: usize = 1;

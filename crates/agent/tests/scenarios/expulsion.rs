@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 use villein_agent::io::Caller;
 use villein_core::crypto::Key;
 use villein_core::member::Status;
-use villein_rpc::internal::{Expel, Expelled, Instances, InstancesOf, Token};
+use villein_rpc::enrollment::Token;
+use villein_rpc::expel::{Expel, Expelled};
+use villein_rpc::instances::{Instances, InstancesOf};
 use villein_rpc::response::KeyReport;
 use villein_rpc::{Request, request};
 

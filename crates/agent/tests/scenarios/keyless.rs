@@ -7,9 +7,9 @@ use crate::voters::{
 use crate::voters::{start, start_with_log};
 use serde_json::json;
 use villein_rpc::Request;
-use villein_rpc::internal::Voters;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
+use villein_rpc::voters::Voters;
 
 #[test]
 fn reinstalled_host_and_its_cluster_both_report_how_to_join_it() {

@@ -8,8 +8,8 @@ use crate::voters::{
 use serde_json::{Value, json};
 use villein_agent::io::Caller;
 use villein_rpc::Request;
-use villein_rpc::internal::Voters;
-use villein_rpc::internal::kv::{KvReply, KvRequest};
+use villein_rpc::kv::{KvReply, KvRequest};
+use villein_rpc::voters::Voters;
 
 pub(crate) const NEAR: &str = "127.0.0.1:40000";
 const CATALOG_SOCKET: &str = "0.0.0.0:1";

@@ -8,7 +8,7 @@ use villein_agent::internal::io::{Action, Input, all_actions};
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Outbox};
 use villein_core::time::Duration;
 use villein_rpc::framing::{Limits, Objects};
-use villein_rpc::internal::{Instances, InstancesOf};
+use villein_rpc::instances::{Instances, InstancesOf};
 use villein_rpc::request::{Stream, UserEvent};
 use villein_rpc::response::FromReply;
 use villein_rpc::{Request, ResponseHeader};

@@ -6,7 +6,7 @@ use crate::voters::{CLIENT, ask_on, assert_has, kill, seconds};
 use serde_json::{Value, json};
 use simple_dns::RCODE;
 use villein_core::member::Status;
-use villein_rpc::internal::GuardReport;
+use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Drain, ForceLeave, Lock, StatusOf};
 use villein_rpc::{Request, response};
 

@@ -7,8 +7,8 @@ use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, ChildStatus, ConfigFile, Conn, ConnEvent, Printed, Signal};
 use villein_core::time::Duration;
 use villein_rpc::Request;
+use villein_rpc::duties::{DismissMoves, GuardReport, MoveDuty, Moved};
 use villein_rpc::framing::{Limits, Objects};
-use villein_rpc::internal::{DismissMoves, GuardReport, MoveDuty, Moved};
 use villein_rpc::request::{Drain, Handshake, Lock, LockState, Resume, StatusOf, Stop, Why};
 use villein_rpc::response::{Account, FromReply, Held, LeaseRecord, ResponseHeader, Status};
 

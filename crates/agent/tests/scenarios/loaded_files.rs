@@ -11,7 +11,7 @@ use villein_agent::internal::io::Input;
 use villein_agent::io::{ConfigFile, Signal};
 use villein_core::time::Duration;
 use villein_rpc::Request;
-use villein_rpc::internal::AwaitDrain;
+use villein_rpc::drain::AwaitDrain;
 use villein_rpc::request::Drain;
 use villein_rpc::response::Finding;
 

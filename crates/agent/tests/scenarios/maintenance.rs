@@ -6,9 +6,10 @@ use crate::voters::{CLIENT, ask_on, assert_has, change, initialized, kill, probl
 use serde_json::json;
 use villein_core::time::Duration;
 use villein_rpc::Request;
-use villein_rpc::internal::{AwaitDrain, ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent};
+use villein_rpc::drain::AwaitDrain;
 use villein_rpc::request::{Drain, ForceLeave, TagChange};
 use villein_rpc::response::Finding;
+use villein_rpc::voters::{ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent};
 
 const LOG: &str = "/s.store/log";
 

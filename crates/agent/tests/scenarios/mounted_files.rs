@@ -6,7 +6,7 @@ use serde_json::json;
 use villein_agent::internal::io::{CopyState, Input, MountGap, MountedCopy};
 use villein_agent::io::ChildStatus;
 use villein_rpc::Request;
-use villein_rpc::internal::AwaitDrain;
+use villein_rpc::drain::AwaitDrain;
 use villein_rpc::request::{Doctor, Drain};
 use villein_rpc::response::Finding;
 

@@ -12,7 +12,7 @@ use villein_agent::internal::io::Input;
 use villein_agent::internal::records::history_file;
 use villein_agent::io::{Conn, ConnEvent};
 use villein_rpc::Request;
-use villein_rpc::internal::DrainWithReason;
+use villein_rpc::drain::DrainWithReason;
 use villein_rpc::request::{StatusOf, Why};
 use villein_rpc::response::{Account, Status};
 

@@ -7,7 +7,7 @@ use crate::voters::{assert_has, cluster, initialized, seconds};
 use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, ConfigFile, Signal};
-use villein_rpc::internal::kv::KvRequest;
+use villein_rpc::kv::KvRequest;
 use villein_rpc::request::{Auth, Lock, Monitor, StatusOf, Stop, Stream, UserEvent};
 use villein_rpc::response::LeaseRecord;
 use villein_rpc::{Record, Request, Response, Session};

@@ -11,8 +11,8 @@ use villein_agent::internal::io::Input;
 use villein_agent::internal::model::ssh::{PublicKey, Signature};
 use villein_agent::io::{ChildStatus, ConfigFile, Printed, Signal};
 use villein_rpc::framing::{Limits, Objects};
-use villein_rpc::internal::{ExecProof, Register};
-use villein_rpc::request::{Drain, Exec, Stop};
+use villein_rpc::instances::Register;
+use villein_rpc::request::{Drain, Exec, ExecProof, Stop};
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Record, Request, Text};
 

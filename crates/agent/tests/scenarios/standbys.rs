@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ChildStatus, ConfigFile, Conn, ConnEvent, Printed, ProcessEnv, Service, Signal};
 use villein_rpc::Request;
-use villein_rpc::internal::GuardReport;
+use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Drain, ForceLeave, Lock, StatusOf, Stop};
 use villein_rpc::response::Status;
 

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use villein_agent::internal::ops::status::json;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
-use villein_rpc::internal::Voters;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
+use villein_rpc::voters::Voters;
 
 /// Three voters, and a load balancer with a key.
 fn site() -> Cluster {

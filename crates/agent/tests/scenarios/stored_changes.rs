@@ -6,7 +6,7 @@ use crate::voters::{CLIENT, ask_on, assert_has, problems, seconds};
 use serde_json::json;
 use villein_agent::internal::io::Input;
 use villein_rpc::Request;
-use villein_rpc::internal::AwaitDrain;
+use villein_rpc::drain::AwaitDrain;
 use villein_rpc::request::Drain;
 use villein_rpc::response::Finding;
 

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::ConfigFile;
 use villein_rpc::Request;
-use villein_rpc::internal::Dismiss;
+use villein_rpc::instances::Dismiss;
 
 const LOAD_BALANCER: usize = 1;
 

@@ -8,9 +8,9 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::framing::{Limits, Objects};
-use villein_rpc::internal::{ChangeVoters, Voters, VotersChanged};
 use villein_rpc::request::{Doctor, ForceLeave, Key, StatusOf};
 use villein_rpc::response::{Finding, FromReply, KeyReport, ResponseHeader, Status as CodedStatus, Status};
+use villein_rpc::voters::{ChangeVoters, Voters, VotersChanged};
 
 pub(crate) const CLIENT: u64 = 1;
 pub(crate) const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";

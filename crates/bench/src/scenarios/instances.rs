@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use villein_rpc::Request;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 use villein_rpc::request::{Handshake, UserEvent, VERSION};
 use villein_sim::statistics::{median, quantile};
 

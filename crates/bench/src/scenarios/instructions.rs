@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 use villein_rpc::Request;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 use villein_rpc::request::{Stream, UserEvent};
 
 /// The operations with their budgets, at most a tenth above the counts on amd64. A commit that raises one says what the instructions buy.

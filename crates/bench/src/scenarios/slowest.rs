@@ -15,7 +15,7 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 use villein_core::rng::Rng;
 use villein_rpc::Request;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 
 const TARGET_SECONDS: f64 = 0.05;
 

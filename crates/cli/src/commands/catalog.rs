@@ -2,7 +2,7 @@
 
 use villein_agent::internal::client::instances;
 use villein_agent::internal::model::service::Services;
-use villein_rpc::internal::{HttpsListener, Instances, InstancesOf, Leader};
+use villein_rpc::instances::{HttpsListener, Instances, InstancesOf, Leader};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Listing, Member, Stats};
 use villein_rpc::{Client, Request, RpcError, Text};

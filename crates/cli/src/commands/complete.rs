@@ -11,7 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use villein_agent::internal::model::problem;
-use villein_rpc::internal::has_extensions;
+use villein_rpc::release::has_extensions;
 use villein_rpc::{Client, RpcError, Text};
 
 use super::catalog::Catalog;

@@ -12,7 +12,7 @@ use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::values;
 use villein_agent::internal::text::escape;
 use villein_host::internal::fs::files::{ConfigRead, read_config};
-use villein_rpc::internal::config::{ConfigValue, Configuration};
+use villein_rpc::config::{ConfigValue, Configuration};
 use villein_rpc::response::refusal::UNSUPPORTED_COMMAND;
 use villein_rpc::{Client, ConnectError, Request, RpcError};
 
@@ -20,7 +20,7 @@ use super::{Failure, Format, Outcome, OwnerCheck, connect, failed, output_format
 use crate::args::{ConfigArgs, RpcArgs};
 use crate::habits::commands::config_action;
 
-pub(super) use villein_rpc::internal::reload::CONFIG_DIR;
+pub(super) use villein_rpc::reload::CONFIG_DIR;
 
 /// Widest cell that others are aligned with, so that one long command does not push all sources off the screen.
 const COLUMN_MAX: usize = 36;

@@ -7,7 +7,7 @@ use villein_agent::internal::client::drain::AddressLoss;
 use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
-use villein_rpc::internal::{DismissMoves, MoveDuty, Moved};
+use villein_rpc::duties::{DismissMoves, MoveDuty, Moved};
 use villein_rpc::response::{Duties, Duty, VoterState, refusal};
 use villein_rpc::{Client, Request, RpcError, Text};
 

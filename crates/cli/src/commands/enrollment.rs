@@ -15,7 +15,7 @@ use villein_agent::internal::text::escape;
 use villein_agent::internal::text::secrets::hide_key_as_path;
 use villein_host::internal::fs::path::open_input;
 use villein_host::internal::os_words;
-use villein_rpc::internal::Token;
+use villein_rpc::enrollment::Token;
 use villein_rpc::request::{Join, Key, MemberFilter};
 use villein_rpc::response::refusal;
 use villein_rpc::{Client, Request, RpcError, Text};

@@ -24,7 +24,7 @@ use villein_agent::internal::config::lint::name;
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::escape;
 use villein_core::time::Instant;
-use villein_rpc::internal::is_at_least;
+use villein_rpc::release::is_at_least;
 use villein_rpc::request::{Exec, MemberFilter};
 use villein_rpc::response::{Listing, Member};
 use villein_rpc::{Client, RpcError, Text};

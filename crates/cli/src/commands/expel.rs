@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::{Expel, Expelled};
+use villein_rpc::expel::{Expel, Expelled};
 use villein_rpc::response::refusal;
 use villein_rpc::{Client, Request, RpcError, Text};
 

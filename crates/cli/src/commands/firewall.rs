@@ -8,7 +8,7 @@ use crate::args::RpcArgs;
 use std::net::{IpAddr, SocketAddr};
 use villein_agent::internal::text::escape;
 use villein_rpc::Text;
-use villein_rpc::internal::is_at_least;
+use villein_rpc::release::is_at_least;
 use villein_rpc::response::{Finding, Member};
 
 /// A firewall shows with a few members, and `villein doctor` tests the others.

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::intent;
+use villein_rpc::voters::intent;
 
 use super::{Outcome, connect_as_serf, failed, margin, warn};
 use crate::args::LeaveArgs;

@@ -1,6 +1,7 @@
 //! Asks the agent whether the quorum can spare its host (rpc.md 12).
 
-use villein_rpc::internal::{Margin, MarginFor, is_at_least};
+use villein_rpc::release::is_at_least;
+use villein_rpc::voters::{Margin, MarginFor};
 use villein_rpc::{Client, Request, RpcError};
 
 /// Returns `None` for an agent before release 0.6 or of Serf, which would close the connection.

@@ -14,10 +14,10 @@ use villein_agent::internal::text::escape;
 use villein_core::character;
 use villein_core::gotext::quote;
 use villein_core::text::Secret;
-use villein_rpc::internal::{listener, reworded};
 use villein_rpc::request::Query;
 use villein_rpc::response::{QueryAnswer, TextMap, refusal};
-use villein_rpc::{Client, ConnectError, QueryAnswers, RpcError, Text};
+use villein_rpc::voters::reworded;
+use villein_rpc::{Client, ConnectError, QueryAnswers, RpcError, Text, listener};
 
 use self::suggest::unknown_member;
 use crate::args::{RpcArgs, split_tag};

@@ -5,7 +5,8 @@ use std::io::Write;
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::model::remedy::argument;
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::{Deregister, Register, RegisterCheck, is_at_least};
+use villein_rpc::instances::{Deregister, Register, RegisterCheck};
+use villein_rpc::release::is_at_least;
 use villein_rpc::response::{TextMap, refusal};
 use villein_rpc::{Request, RpcError, Text};
 

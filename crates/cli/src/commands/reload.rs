@@ -15,7 +15,7 @@ use std::path::Path;
 use villein_agent::internal::text::escape;
 use villein_host::internal::fs::private_copies::StagedCopies;
 use villein_host::internal::os_words;
-use villein_rpc::internal::reload::{
+use villein_rpc::reload::{
     CALLER_VARIABLE, CONFIG_INVALID, NEEDS_STAGING, PRIVATE_COPIES, Reload, ReloadReport, STAGED, call,
 };
 use villein_rpc::response::refusal::UNSUPPORTED_COMMAND;

@@ -23,11 +23,10 @@ use villein_agent::internal::render::{Form, OWN_PORT};
 use villein_agent::internal::text::escape;
 use villein_agent::io::ChildStatus;
 use villein_host::internal::fs::files;
-use villein_rpc::Client;
-use villein_rpc::Text;
-use villein_rpc::internal::kv::{KvReply, KvRequest};
+use villein_rpc::kv::{KvReply, KvRequest};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Member, incomplete};
+use villein_rpc::{Client, Text};
 
 use super::catalog::Catalog;
 use super::rtt::distance_of;
@@ -63,7 +62,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let name = catalog.stat("agent", "name").cloned().unwrap_or_default();
     if let Form::Template(template) = &form
         && target(args).is_none()
-        && villein_rpc::internal::is_at_least(&catalog.stats, [0, 7])
+        && villein_rpc::release::is_at_least(&catalog.stats, [0, 7])
     {
         entries::warn_of_other_settings(Path::new(&template.name), args);
     }

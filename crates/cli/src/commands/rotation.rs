@@ -18,7 +18,7 @@ use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::escape;
 use villein_core::crypto::{Key, RANDOM, newest};
 use villein_rpc::client::KeyAnswer;
-use villein_rpc::internal::is_at_least;
+use villein_rpc::release::is_at_least;
 use villein_rpc::{Client, RpcError, Text};
 
 use super::{Failure, Outcome, error_text, failed, warn};

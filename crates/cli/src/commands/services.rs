@@ -9,7 +9,7 @@ use villein_agent::internal::model::service::{Health, Instance, ServiceName, is_
 use villein_agent::internal::render::instances::{self, Reasons};
 use villein_agent::internal::text::escape;
 use villein_agent::internal::text::suggest::nearest;
-use villein_rpc::internal::Dismiss;
+use villein_rpc::instances::Dismiss;
 use villein_rpc::{Request, Text};
 
 use super::catalog::Catalog;

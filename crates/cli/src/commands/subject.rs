@@ -8,7 +8,7 @@ mod duty;
 use villein_agent::internal::model::status_items::title;
 use villein_agent::internal::ops::status::count_problems;
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::has_extensions;
+use villein_rpc::release::has_extensions;
 use villein_rpc::response::{Finding, Status, StatusFault, StatusItem, StatusList, Trace, verdict};
 use villein_rpc::{Client, RpcError, Text};
 use villein_sorted::internal::StableSort;

@@ -6,7 +6,7 @@ use crate::args::TokenArgs;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use villein_agent::internal::model::join_token::JoinToken;
-use villein_rpc::internal::Token;
+use villein_rpc::enrollment::Token;
 use villein_rpc::{Client, Request};
 
 const LOCALHOST: &str = "Warning: this token names only localhost, so no other host can join with it. Give this host a private address, \

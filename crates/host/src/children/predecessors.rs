@@ -17,7 +17,7 @@ use std::thread;
 use std::time::Duration;
 use villein_agent::io::Spawn;
 use villein_agent::limits::FILE_COMMAND;
-use villein_rpc::internal::reload::CALLER_VARIABLE;
+use villein_rpc::reload::CALLER_VARIABLE;
 use xxhash_rust::xxh64::xxh64;
 
 /// Variable with a fingerprint of the command line and the agent's name. The arguments do not tell, because a shell may

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use villein_agent::internal::config::decoder::decode;
 use villein_agent::internal::io::{ExposedFiles, InspectedFiles, SecretFiles};
 use villein_agent::io::FileOp;
-use villein_rpc::internal::reload::{CONFIG_DIR, PRIVATE_COPIES};
+use villein_rpc::reload::{CONFIG_DIR, PRIVATE_COPIES};
 use villein_rpc::system::os_words;
 
 /// Bits of a file's mode.

@@ -13,7 +13,7 @@ use std::io::{self, Write as _};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use villein_agent::io::ConfigFile;
-use villein_rpc::internal::reload::STAGED;
+use villein_rpc::reload::STAGED;
 use villein_rpc::system::os_words;
 
 const DIRECTORY: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);

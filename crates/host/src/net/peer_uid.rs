@@ -10,7 +10,7 @@ use nix::unistd::Uid;
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use villein_agent::io::Caller;
-use villein_rpc::internal::sockets::{self, Found, Sockets};
+use villein_rpc::sockets::{self, Found, Sockets};
 
 /// User number that stands for every user whom the namespace of this process does not know.
 pub const UNMAPPED: u32 = 65_534;

@@ -15,7 +15,7 @@ use villein_agent::internal::config::origins::Origins;
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::io::{Preflight, PreflightRequest, SettingError};
 use villein_agent::io::ConfigFile;
-use villein_rpc::internal::reload::{PRIVATE_COPIES, STAGED};
+use villein_rpc::reload::{PRIVATE_COPIES, STAGED};
 
 /// `Err` is the message for the operator.
 pub(crate) fn run(request: &PreflightRequest, flags: &RawConfig) -> Result<Preflight, String> {

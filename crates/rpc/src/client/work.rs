@@ -23,7 +23,7 @@ impl Client {
     }
 
     /// Like [`Client::heed`], but the findings also have notes, which are no failure. Those with the weight `note` name
-    /// readers that the drain has stopped waiting for. See [`unasked`](crate::internal::unasked) for the others.
+    /// readers that the drain has stopped waiting for. See [`unasked`](crate::drain::unasked) for the others.
     pub fn await_drain(&mut self, barrier: Heed) -> Result<Vec<Finding>, RpcError> {
         let more = Duration::from_nanos(barrier.timeout);
         self.call_within(

@@ -1,20 +1,20 @@
 //! The requests and replies that releases 0.6.0 to 0.9.0 have added. During an upgrade, a command and its agent are of different releases.
 
 use std::fmt::Debug;
-use villein_rpc::internal::config::{ConfigValue, Configuration};
-use villein_rpc::internal::kv::{self, KvOp, KvReply, KvRequest};
-use villein_rpc::internal::reload::{
+use villein_rpc::config::{ConfigValue, Configuration};
+use villein_rpc::duties::DismissMoves;
+use villein_rpc::expel::{Expel, Expelled};
+use villein_rpc::instances::{HttpsListener, Instances};
+use villein_rpc::kv::{self, KvOp, KvReply, KvRequest};
+use villein_rpc::reload::{
     self, Change, CheckRun, FileChange, Harm, Progress, Reload, ReloadReport, SettingChange,
 };
-use villein_rpc::internal::{
-    ChangeVoters, DismissMoves, ExecProof, Expel, Expelled, HttpsListener, Instances, Margin, MarginFor,
-    VotersChanged, intent,
-};
-use villein_rpc::request::{Doctor, Exec};
+use villein_rpc::request::{Doctor, Exec, ExecProof};
 use villein_rpc::response::{
     Account, Duties, DutyAddresses, Finding, FromReply, HostHealth, JobStatus, SiteStatus, Status,
     StatusFault, Trace, site_health,
 };
+use villein_rpc::voters::{ChangeVoters, Margin, MarginFor, VotersChanged, intent};
 use villein_rpc::{Decoder, Reply, Request};
 
 const RELEASED: &str = include_str!("../golden/0.6.0.txt");

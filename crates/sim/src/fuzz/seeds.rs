@@ -16,7 +16,7 @@ use villein_core::wire::message::{
 };
 use villein_core::wire::{native, serf as wire};
 use villein_rpc::Request as RpcRequest;
-use villein_rpc::internal::{Deregister, InstancesOf, Register};
+use villein_rpc::instances::{Deregister, InstancesOf, Register};
 
 /// Name of a target, with one input for it.
 pub type Seed = (&'static str, Vec<u8>);

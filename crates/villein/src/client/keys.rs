@@ -7,7 +7,7 @@ use crate::kv::{self, Entry};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use villein_rpc::Request;
-use villein_rpc::internal::kv::KvRequest;
+use villein_rpc::kv::KvRequest;
 use villein_rpc::request::Stop;
 
 /// Longest wait of one read, and the pause after a failure.

@@ -7,8 +7,8 @@ use super::io::Io;
 use crate::member::{Member, MemberChange, MemberStatus};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use villein_rpc::internal::MEMBER_LIST;
 use villein_rpc::response::MemberEvent;
+use villein_rpc::watch::MEMBER_LIST;
 
 #[derive(Debug, Default)]
 pub(crate) struct Members {

@@ -30,10 +30,11 @@ use crate::state::{CloseReason, ConnectionState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::Waker;
 use std::time::Duration;
-use villein_rpc::internal::{AgentState, SERVICE_CHANGED, has_extensions, is_at_least};
+use villein_rpc::release::{has_extensions, is_at_least};
 use villein_rpc::request::{Auth, Handshake, VERSION};
 use villein_rpc::response::{LeaseRecord, Stats};
 use villein_rpc::session::Response;
+use villein_rpc::watch::{AgentState, SERVICE_CHANGED};
 use villein_rpc::{Record, Request};
 
 /// Longest wait for the last reply of a leave. An agent that works takes a few seconds.

@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::state::CloseReason;
 use std::time::Duration;
 use villein_rpc::Request;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 use villein_rpc::request::{Lock, Query, Respond};
 
 /// An agent closes the connection at a much larger request. No valid one comes near.

@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::service::{self, Instance};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use villein_rpc::internal::{Deregister, Register};
+use villein_rpc::instances::{Deregister, Register};
 use villein_rpc::{Request, Text};
 
 /// Time after which the agent removes the instance of a program that has crashed, and the time between two renewals.

@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::state::{CloseReason, ConnectionState};
 use std::collections::BTreeMap;
 use villein_rpc::Request;
-use villein_rpc::internal::{AgentState, state};
+use villein_rpc::watch::{AgentState, state};
 
 #[derive(Debug, Default)]
 pub(crate) struct State {

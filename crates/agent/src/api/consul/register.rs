@@ -21,7 +21,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use std::net::IpAddr;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 use villein_sorted::internal::SortedMap;
 
 /// Keys of a check that make no difference here. Clients send those of other kinds of checks along.

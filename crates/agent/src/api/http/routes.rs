@@ -23,9 +23,10 @@ use std::net::SocketAddr;
 use villein_core::command::{Command, QueryParams};
 use villein_core::text::Text;
 use villein_rpc::Request as RpcRequest;
-use villein_rpc::internal::{Deregister, Register, Voters};
+use villein_rpc::instances::{Deregister, Register};
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::{Duties, Stats, Trace};
+use villein_rpc::voters::Voters;
 
 /// The web UI as one document, so that it needs no further routes and no token before it can ask for one.
 const PAGE: &str = concat!(

@@ -15,9 +15,9 @@ use crate::io::{Caller, Conn, ConnOp};
 use crate::model::account;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_rpc::internal::PERMISSION_DENIED;
 use villein_rpc::request::{Lock, LockState};
 use villein_rpc::response::Joined;
+use villein_rpc::response::refusal::PERMISSION_DENIED;
 use villein_rpc::{Reply, Request, ResponseHeader};
 
 /// Refusal for a user of this host.

@@ -28,9 +28,10 @@ use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::{Instances, Leader, NO_VOTERS};
+use villein_rpc::instances::{Instances, Leader};
 use villein_rpc::request::{self, Lock, Query, Respond, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{incomplete, refusal};
+use villein_rpc::voters::NO_VOTERS;
 use villein_rpc::{Reply as Body, Request, ResponseHeader};
 
 impl Session {

@@ -16,9 +16,8 @@ use villein_core::internal::store::kv::{
 };
 use villein_core::text::{Secret, Text};
 use villein_core::time::Duration;
-use villein_rpc::internal::PERMISSION_DENIED;
-use villein_rpc::internal::kv::{KvEntry, KvOp, KvReply, KvRequest, code, mode};
-use villein_rpc::response::refusal;
+use villein_rpc::kv::{KvEntry, KvOp, KvReply, KvRequest, code, mode};
+use villein_rpc::response::refusal::{self, PERMISSION_DENIED};
 use villein_rpc::{Reply, ResponseHeader};
 
 /// A request that waits for the store.

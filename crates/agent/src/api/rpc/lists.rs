@@ -17,11 +17,12 @@ use villein_core::internal::catalog;
 use villein_core::internal::store::kv::{Found, Item};
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_rpc::internal::kv::KvReply;
-use villein_rpc::internal::outline::{self, Element, append_list_head};
-use villein_rpc::internal::{Instances, Listed, MEMBER_LIST};
+use villein_rpc::instances::{Instances, Listed};
+use villein_rpc::kv::KvReply;
+use villein_rpc::outline::{self, Element, append_list_head};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{self, Listing, MemberEvent};
+use villein_rpc::watch::MEMBER_LIST;
 use villein_rpc::{Record, Reply};
 use villein_sorted::internal::{SortedMap, SortedSet};
 

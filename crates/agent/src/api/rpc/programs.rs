@@ -12,8 +12,8 @@ use crate::model::contact::StaleReason;
 use crate::records::View;
 use villein_core::internal::is_gone;
 use villein_core::text::Text;
-use villein_rpc::internal::{AgentState, state};
 use villein_rpc::response::{Held, LeaseRecord};
+use villein_rpc::watch::{AgentState, state};
 use villein_rpc::{Reply, Request, ResponseHeader};
 use villein_sorted::internal::SortedSet;
 

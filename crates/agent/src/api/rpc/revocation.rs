@@ -15,9 +15,10 @@ use crate::limits::RPC_LOOK_UP;
 use villein_core::note::Level;
 use villein_core::text::{Secret, Text};
 use villein_rpc::Request;
-use villein_rpc::internal::{GuardReport, PERMISSION_DENIED};
+use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Lock, LockState, Stop};
-use villein_rpc::response::{LeaseRecord, refusal};
+use villein_rpc::response::LeaseRecord;
+use villein_rpc::response::refusal::{self, PERMISSION_DENIED};
 use villein_sorted::internal::SortedMap;
 
 /// What a connection may keep when it is revoked.

@@ -13,8 +13,8 @@ use crate::model::records;
 use crate::model::service::Instance;
 use villein_core::member::{Event, Member, MemberEventKind};
 use villein_rpc::Record;
-use villein_rpc::internal::SERVICE_CHANGED;
 use villein_rpc::response::{self, MemberEvent};
+use villein_rpc::watch::SERVICE_CHANGED;
 use villein_sorted::internal::SortedSet;
 
 #[derive(Debug)]

@@ -18,7 +18,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::{Register, RegisterCheck};
+use villein_rpc::instances::{Register, RegisterCheck};
 
 /// Begins the name of a host check that a client has registered.
 pub(crate) const REGISTERED_CHECK: &str = "consul:";

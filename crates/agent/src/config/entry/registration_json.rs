@@ -5,7 +5,7 @@ use crate::text::suggest::nearest;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use villein_core::text::Text;
-use villein_rpc::internal::{Register, RegisterCheck};
+use villein_rpc::instances::{Register, RegisterCheck};
 
 /// The place of one key's value.
 pub(crate) enum Field<'a> {

@@ -13,7 +13,7 @@ use crate::text::escape;
 use villein_core::gotext;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::reload::CALLER_VARIABLE;
+use villein_rpc::reload::CALLER_VARIABLE;
 
 /// A running command.
 #[derive(Debug)]

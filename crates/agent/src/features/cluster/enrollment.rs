@@ -17,7 +17,7 @@ use villein_core::internal::store::are_related;
 use villein_core::member::Status;
 use villein_core::text::Secret;
 use villein_rpc::Reply;
-use villein_rpc::internal::Token;
+use villein_rpc::enrollment::Token;
 use villein_sorted::internal::StableSort;
 
 const OTHER_CLUSTER: &str =

@@ -47,7 +47,7 @@ use villein_core::mdns;
 use villein_core::member::{CallNews, Tags};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::internal::Expel;
+use villein_rpc::expel::Expel;
 use villein_sorted::internal::SortedMap;
 
 /// The cluster feature.

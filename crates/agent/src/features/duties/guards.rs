@@ -20,7 +20,7 @@ use std::net::IpAddr;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::internal::GuardReport;
+use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Ability, LockState};
 use villein_rpc::response::LeaseRecord;
 use villein_sorted::internal::SortedMap;

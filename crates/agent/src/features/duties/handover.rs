@@ -20,7 +20,7 @@ use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply;
-use villein_rpc::internal::{MoveDuty, Moved};
+use villein_rpc::duties::{MoveDuty, Moved};
 use villein_sorted::internal::SortedMap;
 
 /// The requests in progress. A connection has at most one, because its client waits for the reply.

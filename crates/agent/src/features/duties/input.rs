@@ -14,7 +14,7 @@ use villein_core::lease::WantId;
 use villein_core::member::{CallNews, Member, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::{GuardReport, MoveDuty};
+use villein_rpc::duties::{GuardReport, MoveDuty};
 use villein_rpc::request::{Lock, LockState};
 
 /// Inputs of [`Duties`].

@@ -17,7 +17,7 @@ use crate::model::tags::UNAVAILABLE_TAG;
 use std::collections::VecDeque;
 use villein_core::snapshot::Restored;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 
 const EVERY: Duration = Duration::from_secs(10);
 

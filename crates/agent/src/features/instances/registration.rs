@@ -13,7 +13,7 @@ use crate::model::service::twin::Twin;
 use std::net::IpAddr;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 
 #[derive(Clone, Debug)]
 pub(super) struct Registration {

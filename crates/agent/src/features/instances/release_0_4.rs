@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use villein_core::gotext::{duration, parse_duration};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Terms {

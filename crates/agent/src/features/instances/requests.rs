@@ -19,7 +19,7 @@ use crate::model::service::{Health, ServiceName, is_name};
 use villein_core::gotext::quote;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 
 type Refusal = (RegisterError, String);
 type Outcome = Result<(), Refusal>;

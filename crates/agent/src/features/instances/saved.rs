@@ -14,7 +14,7 @@ use crate::model::service::twin::Twin;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use villein_core::time::Duration;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 use villein_sorted::internal::{SortedMap, SortedSet};
 
 const FORMAT: u32 = 1;

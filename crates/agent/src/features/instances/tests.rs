@@ -11,7 +11,7 @@ use crate::io::{Action, FileOp};
 use crate::model::service::consul_check::{ConsulCheck, Heartbeat, Kind};
 use villein_core::internal::catalog::{List, Lists};
 use villein_core::time::Duration;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 
 /// The feature with a disk.
 pub(super) struct Host {

@@ -12,7 +12,7 @@ use villein_core::internal::store::{
 };
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::internal::{VoterInfo, Voters};
+use villein_rpc::voters::{VoterInfo, Voters};
 use villein_sorted::internal::StableSort;
 
 pub(super) fn names(names: &[Text]) -> String {

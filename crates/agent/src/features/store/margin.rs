@@ -13,7 +13,7 @@ use crate::model::voters::stays;
 use villein_core::internal::store::{Command, Host, Intent, Link, Margin, Outcome, ProgressDetails, Request};
 use villein_core::text::Text;
 use villein_rpc::Reply;
-use villein_rpc::internal::{self, MarginFor, intent};
+use villein_rpc::voters::{self, MarginFor, intent};
 use villein_sorted::internal::SortedMap;
 
 /// The clients that wait for the leader's answer, and for the survey of copies that runs beside it.
@@ -82,7 +82,7 @@ impl Store {
             intent::LEAVE => Intent::Leave,
             intent::NONE => {
                 self.release(cx);
-                return cx.respond(client, Response::Body(Reply::Margin(internal::Margin::default())));
+                return cx.respond(client, Response::Body(Reply::Margin(voters::Margin::default())));
             }
             _ => {
                 let why = "the intent must be drain, drain-services, leave or none";
@@ -134,7 +134,7 @@ fn reply(intent: Intent, answer: Option<&ProgressDetails>, has_last_copy: bool, 
         Some(margin) => margin == Margin::Needed,
         None => intent != Intent::DrainServices && !cx.voters.can_spare_this_host(cx.node),
     };
-    Response::Body(Reply::Margin(internal::Margin {
+    Response::Body(Reply::Margin(voters::Margin {
         warning: if is_needed && !is_alone(cx) { warning(cx).into() } else { Text::default() },
         earlier: answer.map(|answer| answer.earlier.clone()).unwrap_or_default(),
         duties: cx.settings.dynamic.duties.iter().map(|duty| duty.name.clone()).collect(),

@@ -62,7 +62,7 @@ use villein_core::note::Level;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::{ChangeVoters, MarginFor};
+use villein_rpc::voters::{ChangeVoters, MarginFor};
 use villein_sorted::internal::{SortedMap, SortedSet};
 
 /// Inputs of [`Store`].

@@ -16,7 +16,7 @@ use villein_core::member::Member;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_rpc::Reply;
-use villein_rpc::internal::{ChangeVoters, VotersChanged};
+use villein_rpc::voters::{ChangeVoters, VotersChanged};
 use villein_sorted::internal::{SortedMap, StableSort};
 
 /// Who waits for each command of the link.
@@ -143,7 +143,7 @@ impl Store {
     pub(super) fn admit(&self, limit: usize) -> Result<(), String> {
         match (&self.link, &self.unreadable) {
             (_, Some(failed)) => Err(format!("cannot read the voter list: {}", failed.reason)),
-            (None, _) => Err(villein_rpc::internal::VOTERS_UNKNOWN.to_owned()),
+            (None, _) => Err(villein_rpc::voters::VOTERS_UNKNOWN.to_owned()),
             _ if self.requests.waiting.len() >= limit => {
                 Err("too many requests wait for the voters; try again".to_owned())
             }

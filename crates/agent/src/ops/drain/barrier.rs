@@ -25,7 +25,7 @@ use villein_core::member::{CallNews, Member, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply as Body;
-use villein_rpc::internal::{AwaitDrain, NEEDS_VOTE, unasked};
+use villein_rpc::drain::{AwaitDrain, NEEDS_VOTE, unasked};
 use villein_rpc::response::Finding;
 use villein_sorted::internal::SortedMap;
 

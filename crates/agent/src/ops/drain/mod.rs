@@ -35,7 +35,7 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::internal::AwaitDrain;
+use villein_rpc::drain::AwaitDrain;
 
 /// Both sides of this agent.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use crate::config::entry::file::FileRule;
 use crate::features::files::{Fate, FileEffect, HoldReason, Proposal};
 use crate::limits::PREVIEW_BYTES;
 use crate::text::escape;
-use villein_rpc::internal::reload::{FileChange, state};
+use villein_rpc::reload::{FileChange, state};
 
 /// `effects` has one element for each entry of the new settings.
 pub(super) fn evaluate(

@@ -7,7 +7,7 @@ use crate::config::redaction::Redactor;
 use crate::config::reload::Reloader;
 use crate::io::preflight::Preflight;
 use villein_core::text::Text;
-use villein_rpc::internal::reload::{CONFIG_INVALID, Change, Harm, ReloadReport};
+use villein_rpc::reload::{CONFIG_INVALID, Change, Harm, ReloadReport};
 
 #[derive(Debug, Default)]
 pub(super) struct Findings {

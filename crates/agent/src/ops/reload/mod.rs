@@ -42,7 +42,7 @@ use std::path::Path;
 use villein_core::internal::earliest;
 use villein_core::time::Instant;
 use villein_rpc::Reply;
-use villein_rpc::internal::reload::{NEEDS_STAGING, PRIVATE_COPIES, Reload};
+use villein_rpc::reload::{NEEDS_STAGING, PRIVATE_COPIES, Reload};
 use villein_rpc::response::refusal;
 
 pub(crate) use self::preview::Answer;

@@ -9,7 +9,7 @@ use crate::limits::RELOAD_PROGRESS;
 use crate::records::View;
 use villein_core::time::Instant;
 use villein_rpc::Reply;
-use villein_rpc::internal::reload::{Progress, Reload};
+use villein_rpc::reload::{Progress, Reload};
 
 #[derive(Debug)]
 pub(super) struct Reporter {

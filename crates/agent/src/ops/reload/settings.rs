@@ -9,7 +9,7 @@ use crate::cx::Cx;
 use crate::io::preflight::SettingError;
 use serde_json::Value;
 use villein_core::text::Text;
-use villein_rpc::internal::reload::SettingChange;
+use villein_rpc::reload::SettingChange;
 
 const KEY: &str = "encrypt_key";
 

@@ -18,7 +18,7 @@ use crate::problems::site_failure;
 use crate::records::View;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::internal::reload::CheckRun;
+use villein_rpc::reload::CheckRun;
 
 #[derive(Debug)]
 pub(super) struct Trials {

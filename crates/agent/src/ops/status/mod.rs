@@ -46,9 +46,9 @@ use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::internal::Voters;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
+use villein_rpc::voters::Voters;
 use villein_sorted::internal::SortedMap;
 
 /// Collects the state of the cluster on demand.

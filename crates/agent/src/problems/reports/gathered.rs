@@ -7,7 +7,7 @@ use crate::model::peer::HostReport;
 use crate::problems::cluster::outages::ReportedOutages;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_rpc::internal::Voters;
+use villein_rpc::voters::Voters;
 use villein_sorted::internal::SortedMap;
 
 /// The answers of all other agents.

@@ -6,7 +6,7 @@ use crate::voters::{CLIENT, ask_on, cluster, kill, seconds, start, voters};
 use serde_json::{Value, json};
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ChildStatus, Printed, ProcessEnv, Service, Signal};
-use villein_rpc::internal::{Deregister, Register};
+use villein_rpc::instances::{Deregister, Register};
 use villein_rpc::request::{Drain, DrainService, Request, StatusOf};
 use villein_rpc::response::Status;
 

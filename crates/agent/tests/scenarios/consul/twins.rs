@@ -1,7 +1,7 @@
 //! `exact_registrations`: registrations that share an address and port, and addresses that read back as they were sent.
 
 use super::*;
-use villein_rpc::internal::Deregister;
+use villein_rpc::instances::Deregister;
 
 const ALL: &str = "/v1/health/service/app";
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Conn, ConnEvent};
 use villein_rpc::Request;
-use villein_rpc::internal::kv::KvRequest;
+use villein_rpc::kv::KvRequest;
 use villein_rpc::request::{Auth, Handshake};
 
 const SOURCE: &str = include_str!("../../../../rpc/src/request.rs");

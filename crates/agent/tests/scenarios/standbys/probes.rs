@@ -4,7 +4,7 @@ use super::{GUARD, LEADER, OBSERVER, STANDBY, Site};
 use crate::voters::seconds;
 use serde_json::{Value, json};
 use villein_rpc::Request;
-use villein_rpc::internal::GuardReport;
+use villein_rpc::duties::GuardReport;
 
 const ADDRESS: &str = "10.0.0.100";
 

@@ -4,7 +4,7 @@ use super::{GUARD, LEADER, OBSERVER, STANDBY, Site};
 use crate::voters::seconds;
 use serde_json::json;
 use villein_rpc::Request;
-use villein_rpc::internal::GuardReport;
+use villein_rpc::duties::GuardReport;
 
 /// A site, and the runs that its two guards have passed in a row.
 struct Pair {

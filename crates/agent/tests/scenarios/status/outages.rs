@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use villein_agent::internal::io::Input;
 use villein_agent::io::Signal;
 use villein_rpc::Request;
-use villein_rpc::internal::{Deregister, Register};
+use villein_rpc::instances::{Deregister, Register};
 use villein_rpc::request::{Doctor, ForceLeave, StatusOf};
 use villein_rpc::response::Finding;
 

@@ -13,7 +13,7 @@ use std::convert::identity;
 use std::time::Duration;
 use std::{fs, thread};
 use villein_rpc::Request;
-use villein_rpc::internal::InstancesOf;
+use villein_rpc::instances::InstancesOf;
 
 const TEMPLATES: usize = 120;
 

@@ -16,8 +16,8 @@ use std::net::TcpStream;
 use std::time::Duration;
 use villein_core::internal::store::kv::limits;
 use villein_rpc::Request;
-use villein_rpc::internal::InstancesOf;
-use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest, mode};
+use villein_rpc::instances::InstancesOf;
+use villein_rpc::kv::{KvOp, KvReply, KvRequest, mode};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::FromReply;
 

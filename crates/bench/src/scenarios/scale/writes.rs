@@ -11,7 +11,7 @@ use std::convert::identity;
 use std::thread;
 use std::time::{Duration, Instant};
 use villein_rpc::Request;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 
 /// Time between two changes or heartbeats.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -8,7 +8,7 @@ use villein_agent::internal::client::drain::{Order, Target};
 use villein_agent::internal::model::drain::DrainReason;
 use villein_agent::internal::model::service::{Health, Instance};
 use villein_agent::internal::model::status_items::OutOfServiceLine;
-use villein_rpc::internal::is_at_least;
+use villein_rpc::release::is_at_least;
 use villein_rpc::{Client, Text};
 use villein_sorted::internal::SortedSet;
 
@@ -47,7 +47,7 @@ impl Agent<'_> {
         let own = catalog.members.iter().find(|member| catalog.stat("agent", "name") == Some(&member.name));
         let Some((name, address)) = own
             .and_then(|own| Some((own.name.clone(), own.ip()?)))
-            .filter(|_| villein_rpc::internal::has_extensions(&catalog.stats))
+            .filter(|_| villein_rpc::release::has_extensions(&catalog.stats))
         else {
             return Err(failure("The running agent is too old for this command: upgrade and restart it."));
         };

@@ -15,7 +15,7 @@ use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::model::service::Instance;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
-use villein_rpc::internal::AwaitDrain;
+use villein_rpc::drain::AwaitDrain;
 use villein_rpc::response::Finding;
 use villein_rpc::{Client, Request, RpcError, Text};
 
@@ -86,7 +86,7 @@ impl Change {
     /// Compares an order with the drains that are in force.
     fn of(order: &Order, client: &mut Client) -> Result<Change, Failure> {
         let stats = client.stats().map_err(failed("Error querying the agent"))?;
-        if !villein_rpc::internal::is_at_least(&stats, [0, 5]) {
+        if !villein_rpc::release::is_at_least(&stats, [0, 5]) {
             return Err(Failure::Message(
                 "-detailed-exitcode needs an agent of 0.5 or later. Nothing was changed.".into(),
             ));
@@ -123,7 +123,7 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     let agent = if args.shutdown { None } else { look_ahead(&mut client, args, &targets)? };
     let agent = agent.unwrap_or_else(|| {
         Agent::unknown(
-            args.shutdown && client.stats().is_ok_and(|stats| villein_rpc::internal::has_extensions(&stats)),
+            args.shutdown && client.stats().is_ok_and(|stats| villein_rpc::release::has_extensions(&stats)),
         )
     });
     let reservation = args.safe.then(|| safe::check(&mut client, &targets)).transpose()?;
@@ -218,7 +218,7 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, named: &[Target]) -> Result
         if let Some(unknown) = unknown.filter(|_| targets.len() > 1) {
             return Err(Failure::Message(format!("This host has no {unknown}. Nothing was changed.").into()));
         }
-        if !args.reason.is_empty() && !villein_rpc::internal::is_at_least(&catalog.stats, [0, 5]) {
+        if !args.reason.is_empty() && !villein_rpc::release::is_at_least(&catalog.stats, [0, 5]) {
             return Err(Failure::Message(
                 "-reason needs an agent of 0.5 or later. Nothing was changed.".into(),
             ));
@@ -231,7 +231,7 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, named: &[Target]) -> Result
             ));
         }
         warn_of_unaware(&catalog, host, targets);
-        let has_notes = villein_rpc::internal::has_extensions(&catalog.stats);
+        let has_notes = villein_rpc::release::has_extensions(&catalog.stats);
         let own: Vec<_> = own.iter().flat_map(|own| own.all_instances()).collect();
         if !args.off {
             note_whole_services(&own, targets);
@@ -244,12 +244,12 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, named: &[Target]) -> Result
         }
         let leases = catalog.stats.get(&b"duties"[..]).into_iter().flat_map(|leases| leases.keys().cloned());
         let leases = has_notes.then(|| leases.collect());
-        let takes_looks = villein_rpc::internal::is_at_least(&catalog.stats, [0, 6]);
+        let takes_looks = villein_rpc::release::is_at_least(&catalog.stats, [0, 6]);
         return Ok(Some(Agent {
             host: escape::line(host).into_owned(),
             has_notes,
             takes_looks,
-            lists_drains: villein_rpc::internal::is_at_least(&catalog.stats, [0, 5]),
+            lists_drains: villein_rpc::release::is_at_least(&catalog.stats, [0, 5]),
             remaining,
             leases,
         }));

@@ -6,7 +6,7 @@
 
 use villein_agent::internal::client::drain::{self, AddressLoss, Order, Target};
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::{Margin, intent};
+use villein_rpc::voters::{Margin, intent};
 use villein_rpc::{Client, Text};
 
 use crate::commands::catalog::Catalog;

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use villein_agent::internal::client::exec::{Action, Dispatcher, HostResult, Input};
 use villein_core::time::Instant;
-use villein_rpc::internal::ExecProof;
-use villein_rpc::request::Exec;
+use villein_rpc::request::{Exec, ExecProof};
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Client, Record, Request, Text};
 

@@ -13,7 +13,7 @@ use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::{encoding, escape};
 use villein_core::internal::store::kv::{Change, Entry, Op, Verb, limits};
 use villein_core::text::Text;
-use villein_rpc::internal::kv::{KvEntry, KvOp, KvRequest, mode};
+use villein_rpc::kv::{KvEntry, KvOp, KvRequest, mode};
 use villein_store::internal::{Salvage, Unreadable, salvage};
 
 use super::{call, check, read_source, refused, transaction};

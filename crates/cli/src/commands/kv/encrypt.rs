@@ -6,7 +6,7 @@
 use std::io::Write;
 
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest, code, mode};
+use villein_rpc::kv::{KvOp, KvReply, KvRequest, code, mode};
 use villein_rpc::{Client, RpcError, Text};
 
 use super::{call, check, checked, refused, send, transaction};

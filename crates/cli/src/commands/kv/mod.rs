@@ -15,7 +15,7 @@ use villein_agent::internal::model::kv::cleaned;
 use villein_agent::internal::text::escape;
 use villein_core::internal::store::kv::limits;
 use villein_host::internal::fs::path::open_input;
-use villein_rpc::internal::kv::{self, KvEntry, KvOp, KvReply, KvRequest, code, mode};
+use villein_rpc::kv::{self, KvEntry, KvOp, KvReply, KvRequest, code, mode};
 use villein_rpc::system::os_words;
 use villein_rpc::{Client, RpcError, Text};
 

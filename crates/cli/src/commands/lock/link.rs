@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::os::fd::{AsFd, BorrowedFd};
 
 use villein_agent::internal::features::duties::guard::{Conversation, GuardInput, Place};
-use villein_rpc::internal::GuardReport;
+use villein_rpc::duties::GuardReport;
 use villein_rpc::{Client, Request, RpcError};
 
 use super::token_file::TokenFile;

@@ -2,7 +2,7 @@
 
 use similar::TextDiff;
 use std::time::Duration;
-use villein_rpc::internal::reload::{FileChange, state};
+use villein_rpc::reload::{FileChange, state};
 
 /// After this time the diff is still correct, but may be longer than it has to be.
 const SEARCH_TIME: Duration = Duration::from_secs(2);

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use villein_agent::internal::text::escape;
 use villein_rpc::Text;
-use villein_rpc::internal::reload::{Change, CheckRun, FileChange, Harm, ReloadReport, SettingChange};
+use villein_rpc::reload::{Change, CheckRun, FileChange, Harm, ReloadReport, SettingChange};
 
 pub(super) fn print(report: &ReloadReport, verdict: Verdict, out: &mut impl Write) -> io::Result<()> {
     let result = match verdict {

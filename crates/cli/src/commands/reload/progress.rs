@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 use villein_agent::internal::text::escape;
 use villein_rpc::RpcError;
-use villein_rpc::internal::reload::Progress;
+use villein_rpc::reload::Progress;
 
 /// Time for which the command is silent on a terminal.
 const SILENCE: Duration = Duration::from_secs(2);

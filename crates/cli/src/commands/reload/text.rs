@@ -6,7 +6,7 @@ use super::{Verdict, diff};
 use std::io::{self, Write};
 use villein_agent::internal::text::escape;
 use villein_rpc::Text;
-use villein_rpc::internal::reload::{Change, CheckRun, FileChange, Harm, ReloadReport, SettingChange, state};
+use villein_rpc::reload::{Change, CheckRun, FileChange, Harm, ReloadReport, SettingChange, state};
 
 pub(super) fn print(
     report: &ReloadReport,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use villein_rpc::Request;
-use villein_rpc::internal::config::Configuration;
+use villein_rpc::config::Configuration;
 
 /// The text values of one entry, by keys such as `service` and `tags[role]`.
 type Entry = BTreeMap<String, String>;

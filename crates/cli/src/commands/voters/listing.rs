@@ -7,7 +7,7 @@ use villein_agent::internal::text::escape;
 use villein_agent::internal::text::time::span;
 use villein_core::gotext::duration;
 use villein_rpc::Text;
-use villein_rpc::internal::{VoterInfo, Voters, VotersChanged};
+use villein_rpc::voters::{VoterInfo, Voters, VotersChanged};
 
 use crate::output::table;
 

@@ -17,7 +17,8 @@ use std::time::{Duration, Instant};
 use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::{ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, intent, is_at_least};
+use villein_rpc::release::is_at_least;
+use villein_rpc::voters::{ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, intent};
 use villein_rpc::{Client, Request, RpcError, Text};
 
 use super::{

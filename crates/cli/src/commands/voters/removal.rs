@@ -3,7 +3,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_rpc::internal::{VoterInfo, Voters, is_at_least};
+use villein_rpc::release::is_at_least;
+use villein_rpc::voters::{VoterInfo, Voters};
 use villein_rpc::{Client, Text};
 
 use super::{PATIENCE, POLL, fetch, listing};

@@ -1,7 +1,7 @@
 //! The addresses of an agent's web UI, for the output of `init`.
 
 use villein_agent::internal::text::escape;
-use villein_rpc::internal::config::Configuration;
+use villein_rpc::config::Configuration;
 use villein_rpc::{Client, Request};
 
 /// The URLs for a browser on the agent's host. An agent before 0.7 gives none and hangs up, so this consumes the connection.

@@ -7,7 +7,7 @@ use serde_json::json;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use villein_rpc::Client;
-use villein_rpc::internal::reload::{Reload, call};
+use villein_rpc::reload::{Reload, call};
 
 /// It ends when the test says so, or when the test's directory is gone.
 const HANGS: &str = "echo >DIR/began; while test -e DIR/began && ! test -e DIR/go; do sleep 0.1; done";

@@ -9,7 +9,7 @@ use crate::agents::site::machine::DUTY;
 use crate::network::{Change, HostId, Transport};
 use villein_core::time::Duration;
 use villein_rpc::Request;
-use villein_rpc::internal::{MoveDuty, Moved};
+use villein_rpc::duties::{MoveDuty, Moved};
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
 

@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
-use villein_rpc::internal::{Instances, InstancesOf};
+use villein_rpc::instances::{Instances, InstancesOf};
 use villein_rpc::response::{Duties, FromReply};
 
 const EPISODES: usize = 3;

@@ -10,8 +10,8 @@ use crate::seed::Seed;
 use serde_json::json;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
-use villein_rpc::internal::Voters;
-use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest};
+use villein_rpc::kv::{KvOp, KvReply, KvRequest};
+use villein_rpc::voters::Voters;
 
 const ZONES: usize = 3;
 const BETWEEN_ZONES: Latency = Latency { base: Duration::from_millis(40), ..Latency::WAN };

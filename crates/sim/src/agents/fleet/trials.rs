@@ -11,7 +11,7 @@ use villein_agent::internal::client::exec::Pace;
 use villein_agent::internal::model::drain::DrainReason;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
-use villein_rpc::internal::kv::KvRequest;
+use villein_rpc::kv::KvRequest;
 use villein_rpc::request::{Key, StatusOf};
 use villein_rpc::response::{Status, StatusFault};
 use villein_sorted::internal::SortedSet;

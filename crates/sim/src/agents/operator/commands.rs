@@ -7,10 +7,10 @@ use crate::network::HostId;
 use villein_agent::internal::client::drain::{Answer, DrainClient, Order, Outcome, Step, Target};
 use villein_agent::internal::model::drain::DrainReason;
 use villein_core::time::Duration;
-use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest};
-use villein_rpc::internal::{ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent};
+use villein_rpc::kv::{KvOp, KvReply, KvRequest};
 use villein_rpc::request::{ForceLeave, StatusOf};
 use villein_rpc::response::{FromReply, Status};
+use villein_rpc::voters::{ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent};
 use villein_rpc::{Request, Text};
 use villein_sorted::internal::SortedSet;
 

@@ -5,7 +5,7 @@ use crate::agents::plan::Operation;
 use crate::network::HostId;
 use villein_core::crypto::Key;
 use villein_core::time::Duration;
-use villein_rpc::internal::{Expel, Expelled};
+use villein_rpc::expel::{Expel, Expelled};
 use villein_rpc::{Request, Text, request};
 
 const LEADER_EXPELLED: &str = "the store's leader was expelled";

@@ -5,7 +5,7 @@ use crate::agents::plan::{Scope, Service, Template, name};
 use crate::agents::site::editions::{Command, Ended};
 use crate::agents::site::frontend::FRONTEND_FILE;
 use crate::agents::site::{SiteHost, SiteWorld};
-use villein_rpc::internal::reload::ReloadReport;
+use villein_rpc::reload::ReloadReport;
 
 impl Oracle {
     /// Judges the commands that have ended since the last call, and what is in effect.

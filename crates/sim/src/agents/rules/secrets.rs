@@ -6,7 +6,7 @@ use crate::agents::site::SiteWorld;
 use crate::agents::site::editions::Command;
 use crate::agents::site::secrets::{Call, CallKind};
 use crate::network::HostId;
-use villein_rpc::internal::kv::{KvReply, code};
+use villein_rpc::kv::{KvReply, code};
 
 impl Oracle {
     pub(super) fn secrets(&mut self, world: &mut SiteWorld<'_>) -> Verdict {

@@ -14,9 +14,10 @@ use villein_agent::internal::io::Input;
 use villein_agent::internal::model::drain::DrainReason;
 use villein_agent::io::{Caller, Conn, ConnEvent, ConnOp};
 use villein_core::time::{Duration, Instant};
-use villein_rpc::internal::{ChangeVoters, Deregister, Register};
+use villein_rpc::instances::{Deregister, Register};
 use villein_rpc::request::{Handshake, StatusOf, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{FromReply, Status};
+use villein_rpc::voters::ChangeVoters;
 use villein_rpc::{Request, Response, Session, Text};
 
 /// `-timeout` of all drains.

@@ -14,7 +14,7 @@ use villein_agent::internal::io::{Input, Preflight, Review, ReviewRequest};
 use villein_agent::io::{FileContents, Signal};
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
-use villein_rpc::internal::reload::{Reload, ReloadReport};
+use villein_rpc::reload::{Reload, ReloadReport};
 use villein_sorted::internal::SortedSet;
 
 /// The tag that has the number of the edition.

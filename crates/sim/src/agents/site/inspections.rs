@@ -8,7 +8,7 @@ use crate::network::HostId;
 use villein_agent::io::Conn;
 use villein_core::time::Instant;
 use villein_rpc::Request;
-use villein_rpc::internal::InstancesOf;
+use villein_rpc::instances::InstancesOf;
 use villein_rpc::request::{CoordinateOf, Doctor, MemberFilter, Monitor, Query, Stream, Why};
 
 /// A command that waits for its agent.

@@ -16,7 +16,7 @@ use villein_agent::internal::io::Input;
 use villein_agent::io::Signal;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
-use villein_rpc::internal::MoveDuty;
+use villein_rpc::duties::MoveDuty;
 
 pub(super) const UNIT: &str = "villein.service";
 

@@ -12,7 +12,7 @@ use villein_agent::io::{ConnOp, FileOp, KeepOp, StoreOp};
 use villein_core::crypto::Key;
 use villein_core::time::Instant;
 use villein_rpc::Request;
-use villein_rpc::internal::kv::{KvOp, KvReply, KvRequest, code, mode};
+use villein_rpc::kv::{KvOp, KvReply, KvRequest, code, mode};
 
 pub(super) const PREFIX: &str = "secret/";
 

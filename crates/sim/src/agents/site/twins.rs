@@ -17,7 +17,7 @@ use villein_agent::internal::model::drain::DrainReason;
 use villein_agent::io::{Conn, ConnEvent, ConnOp};
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
-use villein_rpc::internal::Deregister;
+use villein_rpc::instances::Deregister;
 
 pub(in crate::agents) const POOL: &str = "pool";
 

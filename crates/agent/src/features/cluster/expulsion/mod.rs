@@ -30,7 +30,7 @@ use villein_core::member::{CallNews, Member};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_rpc::Reply;
-use villein_rpc::internal::{Expel, Expelled};
+use villein_rpc::expel::{Expel, Expelled};
 
 #[derive(Debug)]
 pub(super) struct Expulsion {

@@ -12,7 +12,7 @@ use villein_core::crypto::{Key, Keyring};
 use villein_core::internal::key_fingerprint;
 use villein_core::limits::KEYS;
 use villein_core::text::Text;
-use villein_rpc::internal::Expel;
+use villein_rpc::expel::Expel;
 use villein_sorted::internal::StableSort;
 
 #[derive(Debug, PartialEq, Eq)]

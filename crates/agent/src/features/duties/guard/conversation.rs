@@ -108,7 +108,7 @@ impl Conversation {
                 }
                 // A retry would get the same error.
                 Response::Answer(error) if seq == self.lease && !error.is_empty() => {
-                    Input::Lease(LeaseRecord::Quit(villein_rpc::internal::reworded(&error).into()))
+                    Input::Lease(LeaseRecord::Quit(villein_rpc::voters::reworded(&error).into()))
                 }
                 Response::Answer(_) if seq == self.returned => Input::Returned,
                 // Records of an earlier lease may still be under way.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use villein_core::text::Text;
 use villein_rpc::Request;
-use villein_rpc::internal::GuardReport;
+use villein_rpc::duties::GuardReport;
 
 /// The variable with a guard's [`DutySpec`].
 pub const DUTY: &str = "VILLEIN_GUARD_DUTY";

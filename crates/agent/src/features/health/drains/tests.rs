@@ -10,7 +10,7 @@ use crate::io::{Action, FileContents, FileOp};
 use crate::model::service::State;
 use villein_core::snapshot::Restored;
 use villein_core::time::Instant;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 
 const DB: &str = r#"{"services": [{"name": "db", "port": 1}]}"#;
 const SECOND: Duration = Duration::from_secs(1);

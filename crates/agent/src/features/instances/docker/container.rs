@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::time::Instant;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 use villein_sorted::internal::{SortedMap, SortedSet};
 
 const SIGKILL: u8 = 9;

@@ -16,7 +16,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use villein_core::gotext::quote;
 use villein_core::member::Tags;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 use villein_sorted::internal::{SortedMap, SortedSet};
 
 const SERVICE: &str = "villein.service";

@@ -5,7 +5,7 @@ use super::labels::PORT;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Text;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 
 /// A port inside a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,7 +8,7 @@ use super::ports::{Obstacle, Port, Ports};
 use crate::model::traefik::{DOCKER, ENABLE, Key};
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_rpc::internal::Register;
+use villein_rpc::instances::Register;
 use villein_sorted::internal::{SortedMap, SortedSet};
 
 const PORT: &str = "loadbalancer.server.port";

@@ -69,7 +69,7 @@ pub fn check(_: &TcpStream) -> Result<(), Untrusted> {
 #[cfg(target_os = "linux")]
 mod linux {
     use super::Untrusted;
-    use crate::internal::sockets::{Sockets, listed};
+    use crate::sockets::{Sockets, listed};
     use std::net::{SocketAddr, TcpStream};
     use std::ops::RangeInclusive;
     use std::os::unix::fs::MetadataExt;

@@ -1,9 +1,9 @@
 //! Encodes a reply in parts, for lists that are too long to encode at once.
 
-use super::Listed;
-use super::kv::KvEntry;
 use crate::encode::{self, Put};
 use crate::framing::{Limits, Objects};
+use crate::instances::Listed;
+use crate::kv::KvEntry;
 use crate::response::Member;
 
 /// An element of a long list.
@@ -56,7 +56,7 @@ pub fn split(record: &[u8], keys: &[&str]) -> Vec<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::internal::Instances;
+    use crate::instances::Instances;
     use crate::response::Reply;
 
     #[test]
