@@ -42,9 +42,9 @@ records! {
         pub duties: bool = "Duties",
         /// Timeout in nanoseconds.
         pub timeout: u64 = "Timeout",
-        /// Whether the reply is to name the members that were not asked. Release 0.4 ignores it.
+        /// Whether the reply is to name the members that were not asked.
         pub unasked: bool = "Unasked",
-        /// Whether to wait until the quorum holds without this host. Release 0.5 ignores it.
+        /// Whether to wait until the quorum holds without this host.
         pub quorum: bool = "Quorum",
     }
 }

@@ -20,17 +20,17 @@ records! {
         pub members: Vec<Member> = "Members",
         /// The instances of the catalog, sorted by member.
         pub instances: Vec<Listed> = "Instances",
-        /// Live members that cannot see these: agents of Serf and of releases before 0.4.
+        /// Live members that cannot see these, such as agents of Serf.
         pub unaware: Vec<Text> = "Unaware",
         /// Empty, or why members or instances may be missing.
         pub incomplete: Text = "Incomplete",
-        /// The leaders of all duties, sorted by duty and member. Release 0.4 and `resolve` name none.
+        /// The leaders of all duties, sorted by duty and member. `resolve` names none.
         pub leaders: Vec<Leader> = "Leaders",
-        /// The instances with port 0 or a name as their address, which clients of release 0.4 do not expect.
+        /// The instances with port 0 or a name as their address.
         pub unroutable: Vec<Listed> = "Unroutable",
-        /// The hosts that were expelled and have not come back. Releases before 0.7 name none.
+        /// The hosts that were expelled and have not come back.
         pub expelled: Vec<Text> = "Expelled",
-        /// Where agents listen with TLS. Releases before 0.7 name none.
+        /// Where agents listen with TLS.
         pub https: Vec<HttpsListener> = "HTTPS",
     }
 
@@ -97,7 +97,7 @@ records! {
         pub statuses: Text = "Statuses",
         /// Time after which it is removed unless it is registered again.
         pub ttl: Text = "TTL",
-        /// Whether an HTTPS check accepts any certificate. Release 0.4 ignores this field and the following ones.
+        /// Whether an HTTPS check accepts any certificate.
         pub tls_skip_verify: bool = "TLSSkipVerify",
         /// Whether the instance has no port.
         pub portless: bool = "Portless",

@@ -32,7 +32,6 @@ pub mod instances;
 pub mod kv;
 pub mod listener;
 pub mod outline;
-pub mod release;
 pub mod reload;
 pub mod request;
 pub mod response;
@@ -43,6 +42,7 @@ pub mod system;
 pub mod voters;
 pub mod watch;
 
+mod agent_kind;
 mod decode;
 mod dial;
 mod doctor;
@@ -53,6 +53,7 @@ mod status;
 mod table;
 mod why;
 
+pub use agent_kind::AgentKind;
 pub use client::{Client, QueryAnswers, RpcError};
 pub use dial::ConnectError;
 pub use framing::{Decoder, FrameError, Limits, Objects};

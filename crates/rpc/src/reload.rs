@@ -10,8 +10,8 @@ use std::time::Duration;
 /// The environment variable that identifies a running command of a generated file. A client passes it on as [`Reload::caller`].
 pub const CALLER_VARIABLE: &str = "VILLEIN_FILE_COMMAND";
 
-/// Time for the reply of an agent of 0.8, which reports no progress. It waits six minutes after a preview of any length.
-const WAIT_WITHOUT_PROGRESS: Duration = Duration::from_secs(30 * 60);
+/// Time for the first reply. It is generous, because the agent may load and preview large files before it reports progress.
+const FIRST_REPLY_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// The directory from which an agent under `hardening.conf` reads its private copies of the configuration.
 pub const PRIVATE_COPIES: &str = "/run/villein-settings";
@@ -172,7 +172,7 @@ pub fn call(
     mut on_progress: impl FnMut(Progress),
 ) -> Result<ReloadReport, RpcError> {
     let request = Request::Reload(Reload { wants_progress: true, ..flags });
-    let mut reply = client.call_within(&request, Some(WAIT_WITHOUT_PROGRESS))?;
+    let mut reply = client.call_within(&request, Some(FIRST_REPLY_TIMEOUT))?;
     loop {
         match reply {
             ReloadReply::Interim(progress) => on_progress(progress),

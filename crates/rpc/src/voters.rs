@@ -52,7 +52,7 @@ records! {
         pub seconds: u64 = "Seconds",
         /// Version of the store's log; 0 if it is unknown.
         pub log_version: u64 = "LogVersion",
-        /// Whether the leader has set the following fields. One of release 0.5 does not.
+        /// Whether the leader has set the following fields.
         pub is_observed: bool = "Observed",
         /// Seconds since the last commit.
         pub last_commit: u64 = "LastCommit",
@@ -94,7 +94,7 @@ records! {
         pub names: Vec<Text> = "Names",
         /// Without it, `recover` only says what it would do.
         pub is_confirmed: bool = "Confirmed",
-        /// For `recover`, the host whose log the store continues from. Agents before 0.7 ignore it.
+        /// For `recover`, the host whose log the store continues from.
         pub source: Text = "Source" unless "",
     }
 

@@ -42,10 +42,10 @@ impl Cluster {
     ///
     /// A member that is among its own seeds and reaches no other one takes itself for the first after 5 minutes.
     pub async fn joined(&self) -> Result<(), Error> {
-        Handle::new(self, |_, _| ()).wait(|client, _| client.state.joined(&client.io)).await
+        Handle::new(self, |_, _| ()).wait(|client, _| client.state.joined()).await
     }
 
-    /// Whether the agent's view can be trusted now. An agent of release 0.4 does not say, and counts as connected.
+    /// Whether the agent's view can be trusted now.
     pub fn state(&self) -> ConnectionState {
         self.shared().with(|client| client.state.current)
     }

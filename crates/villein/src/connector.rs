@@ -12,7 +12,7 @@ use std::{fmt, fs, io};
 /// The socket of the packaged service.
 const SOCKET: &str = "/run/villein/rpc.sock";
 
-/// Connects to the agent of this host, which must be of release 0.4 or later.
+/// Connects to the agent of this host, which must be of release 0.9 or later.
 ///
 /// By default it tries the socket `/run/villein/rpc.sock`, and then `127.0.0.1:7373`. The [`Cluster`] connects again when the agent
 /// restarts. Its streams, registrations and leases go on; other operations fail with [`Error::Disconnected`] meanwhile.

@@ -21,7 +21,7 @@ pub enum Error {
         /// What the operating system has said.
         source: Arc<io::Error>,
     },
-    /// The agent of this host is one of Serf, or of a release that lacks the operation.
+    /// The agent of this host is Serf, or a release of Villein before 0.9.
     UnsupportedAgent,
     /// The token is missing or wrong, the user of this process may not do that, or the listener is [not trusted](crate::Connector).
     PermissionDenied(String),
@@ -66,7 +66,7 @@ impl fmt::Display for Error {
             Error::Start(why) => write!(f, "cannot start the agent: {why}"),
             Error::Connect { address, .. } => write!(f, "cannot connect to the agent at {address}"),
             Error::UnsupportedAgent => {
-                f.write_str("the agent is too old: upgrade it to Villein 0.5 or later")
+                f.write_str("the agent is too old: upgrade it to Villein 0.9 or later, and restart it")
             }
             Error::PermissionDenied(why) => write!(f, "permission denied: {why}"),
             Error::Disconnected => f.write_str("the connection to the agent is lost"),

@@ -6,10 +6,10 @@ use crate::model::drain::{DrainReason, INSTANCE_MARK};
 use crate::model::out_of_service::OutOfService;
 use crate::model::problem::{Code, listed};
 use crate::model::remedy;
-use crate::model::service::{Instance, ServiceName, State};
-use villein_rpc::drain::{DrainWithReason, NEEDS_VOTE, unasked};
-use villein_rpc::request::{Drain, DrainService, Heed, MemberFilter};
-use villein_rpc::response::{Duties, Finding, Member, Stats, Status, refusal};
+use crate::model::service::{Instance, ServiceName};
+use villein_rpc::drain::{AwaitDrain, DrainWithReason, NEEDS_VOTE, unasked};
+use villein_rpc::request::{Drain, DrainService};
+use villein_rpc::response::{Duties, Finding, Stats, Status};
 use villein_rpc::{Request, Text};
 
 /// What is drained.
@@ -35,7 +35,7 @@ impl Target {
         }
     }
 
-    /// The request that drains it, or ends its drain. Older agents know all but the one with a reason.
+    /// The request that drains it, or ends its drain.
     pub fn request(&self, off: bool, seconds: u64, reason: &DrainReason) -> Request {
         let name = self.name();
         // An empty name of a service must be refused, and not drain the host.
@@ -97,9 +97,7 @@ pub enum Step {
     /// Send this request. Its reply has no body, and is [`Answer::Done`].
     Change(Request),
     /// Send this request. Its reply is [`Answer::Blockers`].
-    Await(Heed),
-    /// List these members. The reply is [`Answer::Members`].
-    List(MemberFilter),
+    Await(AwaitDrain),
     /// Report this outcome, and exit.
     End(Outcome),
 }
@@ -111,8 +109,6 @@ pub enum Answer {
     Done,
     /// What the barrier still waited for at its end.
     Blockers(Vec<Finding>),
-    /// The members that were asked for.
-    Members(Vec<Member>),
     /// The agent's error text.
     Refused(Text),
 }
@@ -135,8 +131,6 @@ pub enum Outcome {
     },
     /// The change is in force, but these blockers remained at the timeout.
     Unconfirmed(Vec<Finding>),
-    /// The change is in force, and the agent is of a release that has no barrier.
-    Unasked,
     /// Nothing has changed, for this reason.
     Refused(Text),
 }
@@ -145,97 +139,69 @@ pub enum Outcome {
 #[derive(Debug)]
 pub struct DrainClient {
     order: Order,
-    stage: Stage,
-    late: Vec<Finding>,
-    unasked: Vec<Finding>,
-    needs_vote: Option<Text>,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Stage {
-    Changing,
-    Awaiting,
-    /// Before release 0.5, the barrier does not name the failed members, so an empty list proves nothing.
-    Listing,
+    /// Whether the agent has accepted the change.
+    is_in_force: bool,
 }
 
 impl DrainClient {
     /// Begins a run, and returns its first step.
     pub fn start(order: Order) -> (DrainClient, Step) {
         let change = order.target.request(order.off, order.seconds, &order.reason);
-        (
-            DrainClient {
-                order,
-                stage: Stage::Changing,
-                late: Vec::new(),
-                unasked: Vec::new(),
-                needs_vote: None,
-            },
-            Step::Change(change),
-        )
+        (DrainClient { order, is_in_force: false }, Step::Change(change))
     }
 
     /// Takes the answer to the last step, and returns the next one.
     pub fn handle(&mut self, answer: Answer) -> Step {
-        let outcome = match (self.stage, answer) {
-            (_, Answer::Done) => {
-                self.stage = Stage::Awaiting;
+        let outcome = match answer {
+            Answer::Done => {
+                self.is_in_force = true;
                 return Step::Await(self.order.barrier());
             }
-            (_, Answer::Blockers(mut entries)) => {
-                self.needs_vote =
-                    entries.extract_if(.., |one| one.weight == NEEDS_VOTE).last().map(|one| one.what);
-                (self.unasked, self.late) =
-                    entries.into_iter().partition(|one| one.weight == unasked::WEIGHT);
-                if self.late.iter().any(|one| one.weight != "note") {
-                    Outcome::Unconfirmed(std::mem::take(&mut self.late))
-                } else if self.unasked.is_empty() {
-                    self.stage = Stage::Listing;
-                    return Step::List(MemberFilter { status: "failed".into(), ..MemberFilter::default() });
-                } else {
-                    self.confirmed(Vec::new())
-                }
-            }
-            (_, Answer::Members(failed)) => {
-                self.confirmed(failed.into_iter().map(|member| member.name).collect())
-            }
-            (Stage::Changing, Answer::Refused(why)) => Outcome::Refused(why),
-            (Stage::Awaiting, Answer::Refused(why)) if why == refusal::UNSUPPORTED_COMMAND => {
-                Outcome::Unasked
-            }
-            (Stage::Awaiting, Answer::Refused(what)) => {
+            Answer::Blockers(entries) => Outcome::of_barrier(entries),
+            Answer::Refused(what) if self.is_in_force => {
                 Outcome::Unconfirmed(vec![Finding { node: "the agent".into(), what, ..Finding::default() }])
             }
-            (Stage::Listing, Answer::Refused(_)) => self.confirmed(Vec::new()),
+            Answer::Refused(why) => Outcome::Refused(why),
         };
         Step::End(outcome)
     }
+}
 
-    fn confirmed(&mut self, mut passed_over: Vec<Text>) -> Outcome {
-        let (mut left, mut unsupported) = (Vec::new(), Vec::new());
-        for Finding { node, what, .. } in self.unasked.drain(..) {
+impl Outcome {
+    /// Separates the blockers in the barrier's reply from its notes, which are no failure.
+    fn of_barrier(mut entries: Vec<Finding>) -> Outcome {
+        let needs_vote = entries.extract_if(.., |one| one.weight == NEEDS_VOTE).last().map(|one| one.what);
+        let (not_asked, late): (Vec<Finding>, Vec<Finding>) =
+            entries.into_iter().partition(|one| one.weight == unasked::WEIGHT);
+        if late.iter().any(|one| one.weight != "note") {
+            return Outcome::Unconfirmed(late);
+        }
+
+        let (mut passed_over, mut left, mut unsupported) = (Vec::new(), Vec::new(), Vec::new());
+        for Finding { node, what, .. } in not_asked {
             match &*what.to_string() {
                 unasked::LEFT => left.push(node),
                 unasked::UNSUPPORTED => unsupported.push(node),
                 _ => passed_over.push(node),
             }
         }
-        Outcome::Confirmed {
-            passed_over,
-            left,
-            unsupported,
-            late: std::mem::take(&mut self.late),
-            needs_vote: self.needs_vote.take(),
-        }
+        Outcome::Confirmed { passed_over, left, unsupported, late, needs_vote }
     }
 }
 
 impl Order {
     /// The request that waits until it is carried out.
-    pub fn barrier(&self) -> Heed {
+    pub fn barrier(&self) -> AwaitDrain {
         // At a shutdown, the end of duties may have to wait for the end of this command.
         let duties = !self.off && self.target == Target::Host;
-        Heed { service: self.target.name(), work: self.off, duties, timeout: self.timeout_ns }
+        AwaitDrain {
+            service: self.target.name(),
+            work: self.off,
+            duties,
+            timeout: self.timeout_ns,
+            unasked: true,
+            quorum: duties,
+        }
     }
 }
 
@@ -341,17 +307,6 @@ pub fn in_force(stats: &Stats) -> Vec<Target> {
 /// are the statistics and the instances of the host.
 pub fn remaining(stats: &Stats, own: &[Instance<'_>], target: &Target, ended: &[Target]) -> Vec<Target> {
     let mut drains = in_force(stats);
-    // Agents before release 0.5 do not say whether an instance or its service was drained.
-    if !stats.contains_key(&b"drains"[..]) && *target == Target::Host {
-        let drained = own.iter().filter(|one| one.state() == State::Drained);
-        drains.extend(drained.map(|one| {
-            if one.has_own_id() {
-                Target::Instance(one.id().into())
-            } else {
-                Target::Service(one.id().into())
-            }
-        }));
-    }
     drains.retain(|drain| {
         !ended.iter().any(|one| one.is(drain))
             && own.iter().any(|one| drain.covers(one) && target.covers(one))
@@ -362,6 +317,7 @@ pub fn remaining(stats: &Stats, own: &[Instance<'_>], target: &Target, ended: &[
 #[cfg(test)]
 mod tests {
     use super::*;
+    use villein_rpc::response::Member;
 
     fn outcome(answers: impl IntoIterator<Item = Answer>) -> Option<Outcome> {
         let (mut client, _) = DrainClient::start(Order {
@@ -406,9 +362,6 @@ mod tests {
         let refused = |why: &str| Answer::Refused(why.into());
         assert_eq!(outcome([refused("no")]), Some(Outcome::Refused("no".into())));
         assert!(matches!(outcome([Answer::Done, refused("no")]), Some(Outcome::Unconfirmed(_))));
-        assert_eq!(outcome([Answer::Done, refused(refusal::UNSUPPORTED_COMMAND)]), Some(Outcome::Unasked));
-        let confirmed = confirmed([&[], &[], &[]]);
-        assert_eq!(outcome([Answer::Done, Answer::Blockers(Vec::new()), refused("no")]), Some(confirmed));
     }
 
     #[test]
@@ -445,9 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_confirmation_names_the_failed_members() {
-        let failed = Answer::Members(vec![Member { name: "lb2".into(), ..Member::default() }]);
-        let confirmed = confirmed([&["lb2"], &[], &[]]);
-        assert_eq!(outcome([Answer::Done, Answer::Blockers(Vec::new()), failed]), Some(confirmed));
+    fn empty_reply_of_the_barrier_confirms_the_drain() {
+        assert_eq!(outcome([Answer::Done, Answer::Blockers(Vec::new())]), Some(confirmed([&[], &[], &[]])));
     }
 }

@@ -155,7 +155,7 @@ pub mod status {
     pub use crate::text::time::span;
 
     pub fn json(released: &villein_rpc::response::Status) -> String {
-        status::json(&status::with_codes(released.clone().into()))
+        status::json(released)
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) struct Catalog {
 impl Catalog {
     /// Asks for the instances of these services, or of all. Any agent will do, also one of Serf.
     pub(super) fn fetch(client: &mut Client, services: &[Text]) -> Result<Catalog, RpcError> {
-        // Older agents close the connection at a request that they do not know.
+        // Serf has no section `catalog`, and would close the connection at `instances`.
         let stats = client.stats()?;
         let Instances {
             mut members,

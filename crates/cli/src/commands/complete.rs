@@ -11,11 +11,10 @@ use std::thread;
 use std::time::Duration;
 
 use villein_agent::internal::model::problem;
-use villein_rpc::release::has_extensions;
 use villein_rpc::{Client, RpcError, Text};
 
 use super::catalog::Catalog;
-use super::{OwnerCheck, connect_quietly_with};
+use super::{OwnerCheck, connect_quietly_with, is_current};
 use crate::args::{self, RpcArgs};
 use crate::completion::{self, Source};
 use crate::habits::topics;
@@ -63,7 +62,7 @@ fn ask_briefly(rpc: RpcArgs, sources: &'static [Source]) -> Vec<Text> {
         let mut client = connect_quietly_with(&rpc, OwnerCheck::ForToken)?;
         sender.send(known_to_agent(&mut client, sources).ok()?).ok()?;
 
-        if sources.contains(&Source::Duties) && has_extensions(&client.stats().ok()?) {
+        if sources.contains(&Source::Duties) && is_current(&mut client).ok()? {
             let leases = client.duties().ok()?.leases;
             sender.send(leases.into_iter().map(|duty| duty.name).collect()).ok()?;
         }

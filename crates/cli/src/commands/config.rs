@@ -25,8 +25,8 @@ pub(super) use villein_rpc::reload::CONFIG_DIR;
 /// Widest cell that others are aligned with, so that one long command does not push all sources off the screen.
 const COLUMN_MAX: usize = 36;
 
-const OLD_AGENT: &str = "This agent cannot report its settings, because it is Serf or older than Villein 0.7. \
-                         Upgrade and restart it, or show its files with 'villein config PATH'.";
+const SERF_AGENT: &str =
+    "This agent cannot report its settings, because it is Serf. Show its files with 'villein config PATH'.";
 
 pub(crate) fn run(args: &ConfigArgs, out: &mut impl Write) -> Outcome {
     match show(args, out) {
@@ -77,7 +77,7 @@ fn is_default_agent_down(rpc: &RpcArgs) -> bool {
 
 fn ask(client: &mut Client) -> Result<Configuration, Failure> {
     client.call(&Request::Config).map_err(|error| match error {
-        RpcError::Refused(why) if why == UNSUPPORTED_COMMAND => Failure::Message(OLD_AGENT.into()),
+        RpcError::Refused(why) if why == UNSUPPORTED_COMMAND => Failure::Message(SERF_AGENT.into()),
         error => failed("Error reading the agent's settings")(error),
     })
 }

@@ -88,7 +88,7 @@ fn series_of(finding: &Finding) -> (&[u8], Vec<&[u8]>) {
         return (&finding.weight, vec![&finding.code]);
     }
 
-    // `why` and agents before 0.7 send no codes, so take the remedy without the names in its commands.
+    // `why` sends no codes, so take the remedy without the names in its commands.
     if finding.remedy.is_empty() {
         return (&finding.weight, vec![&finding.what]);
     }

@@ -8,11 +8,11 @@ use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
 use villein_core::gotext::duration;
 use villein_rpc::duties::{DismissMoves, MoveDuty, Moved};
-use villein_rpc::response::{Duties, Duty, VoterState, refusal};
-use villein_rpc::{Client, Request, RpcError, Text};
+use villein_rpc::response::{Duties, Duty, VoterState};
+use villein_rpc::{Client, Request, Text};
 
 use super::waiting::Reminder;
-use super::{Failure, Format, Outcome, connect_without_secrets, failed, failed_in_0_6, output_format, warn};
+use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, warn};
 use crate::args::DutiesArgs;
 use crate::habits::commands::duty_action;
 use crate::output::table;
@@ -41,7 +41,7 @@ pub(crate) fn run(args: &DutiesArgs, persona: Persona, out: &mut impl Write) -> 
     if let Some(name) = &args.dismiss {
         client
             .perform(&Request::DismissMoves(DismissMoves { name: name.clone() }))
-            .map_err(|error| failed_in_0_6("Error dismissing the failovers", error))?;
+            .map_err(failed("Error dismissing the failovers"))?;
         return Ok(writeln!(out, "Dismissed the failovers of {}.", escape::line(name))?);
     }
     let mut duties = client.duties().map_err(failed("Error querying the agent"))?;
@@ -94,12 +94,7 @@ fn run_move(args: &DutiesArgs, name: &Text, extra: &[Text], format: Format, out:
     let _reminder = Reminder::new(move || {
         Some(format!("Waiting for {duty} to stop on its leader, and to start on the next one."))
     });
-    let Moved { from, to } = client.move_duty(request).map_err(|error| match error {
-        RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
-            "The local agent cannot move duties: restart it with Villein 0.5 or later.".into(),
-        ),
-        error => failed("Error moving the duty")(error),
-    })?;
+    let Moved { from, to } = client.move_duty(request).map_err(failed("Error moving the duty"))?;
     let text = match format {
         Format::Json => {
             serde_json::json!({"name": name.to_string(), "from": from.to_string(), "to": to.to_string()})

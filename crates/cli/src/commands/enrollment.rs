@@ -17,7 +17,6 @@ use villein_host::internal::fs::path::open_input;
 use villein_host::internal::os_words;
 use villein_rpc::enrollment::Token;
 use villein_rpc::request::{Join, Key, MemberFilter};
-use villein_rpc::response::refusal;
 use villein_rpc::{Client, Request, RpcError, Text};
 
 /// Longest wait for the next agent, which may itself wait for the network or for a replica.
@@ -99,19 +98,9 @@ pub(super) fn addresses(token: &JoinToken) -> String {
     token.cluster.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or ")
 }
 
-/// Like [`failed`], with a remedy for an agent that does not know the request.
-pub(super) fn failure(what: &str, error: RpcError) -> Failure {
-    match error {
-        RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => {
-            message(&format!("{what}: the agent is older than Villein 0.5: upgrade and restart it"))
-        }
-        error => failed(what)(error),
-    }
-}
-
 /// An agent that restarts replies after it has closed its listeners, so a new connection reaches the next one.
 fn change(rpc: &RpcArgs, request: &Request, what: &str) -> Result<Client, Failure> {
-    connect(rpc)?.perform(request).map_err(|error| failure(what, error))?;
+    connect(rpc)?.perform(request).map_err(failed(what))?;
     let until = Instant::now() + RESTART_TIMEOUT;
     while Instant::now() < until {
         // The TCP port may open before the Unix socket, and then lack a token that the socket does not need.

@@ -24,7 +24,6 @@ use villein_agent::internal::config::lint::name;
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::escape;
 use villein_core::time::Instant;
-use villein_rpc::release::is_at_least;
 use villein_rpc::request::{Exec, MemberFilter};
 use villein_rpc::response::{Listing, Member};
 use villein_rpc::{Client, RpcError, Text};
@@ -65,19 +64,12 @@ fn perform(args: &ExecArgs, terminal: Option<Terminal>, out: &mut impl Write) ->
     let format = format_named(&args.format).ok_or(Failure::Misuse(Some("-format must be text or json")))?;
     let time_limit =
         u64::try_from(args.timeout_ns).map_err(|_| Failure::Misuse(Some("-timeout cannot be negative")))?;
-    let mut key = key_file::load(args.signing_key.as_deref()).map_err(|why| Failure::Message(why.into()))?;
+    let key = key_file::load(args.signing_key.as_deref()).map_err(|why| Failure::Message(why.into()))?;
     let input = if args.stdin { Some(standard_input()?) } else { None };
     let most = INPUT_UNDER_WAY / input.as_ref().map_or(1, Vec::len).max(1);
     let interrupted = Arc::new(AtomicBool::new(false));
     signal_hook::flag::register(SIGINT, interrupted.clone())?;
     let mut client = connect(&args.rpc)?;
-    // An older agent closes the connection at a request that it does not know.
-    if key.is_some() && !is_at_least(&client.stats().map_err(failed("Error querying the agent"))?, [0, 6]) {
-        warn(
-            "The local agent cannot forward signatures, so the requests are unsigned. Upgrade it to Villein 0.6.",
-        );
-        key = None;
-    }
     let Listing { members, incomplete } =
         list_hosts(&mut client, &args.services).map_err(failed("Error retrieving members"))?;
     if let Some(text) = members::incomplete_warning(&incomplete) {

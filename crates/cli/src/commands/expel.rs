@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::escape;
 use villein_rpc::expel::{Expel, Expelled};
-use villein_rpc::response::refusal;
-use villein_rpc::{Client, Request, RpcError, Text};
+use villein_rpc::{Client, Request, Text};
 
 use super::{Failure, Outcome, connect, failed, warn};
 use crate::args::ExpelArgs;
@@ -83,12 +82,7 @@ fn read_key() -> io::Result<Text> {
 fn ask(client: &mut Client, request: Expel) -> Result<Expelled, Failure> {
     let (request, began, mut is_shown) = (Request::Expel(request), Instant::now(), false);
     loop {
-        let reply: Expelled = client.call(&request).map_err(|error| match error {
-            RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
-                b"Error: the agent is older than Villein 0.6: upgrade and restart it".to_vec(),
-            ),
-            error => failed("Error")(error),
-        })?;
+        let reply: Expelled = client.call(&request).map_err(failed("Error"))?;
         if reply.awaits.is_empty() || !reply.hosts.is_empty() || began.elapsed() > PATIENCE {
             return Ok(reply);
         }

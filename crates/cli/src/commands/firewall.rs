@@ -7,9 +7,8 @@ use super::{connect_quietly, warn};
 use crate::args::RpcArgs;
 use std::net::{IpAddr, SocketAddr};
 use villein_agent::internal::text::escape;
-use villein_rpc::Text;
-use villein_rpc::release::is_at_least;
 use villein_rpc::response::{Finding, Member};
+use villein_rpc::{AgentKind, Text};
 
 /// A firewall shows with a few members, and `villein doctor` tests the others.
 const TESTED_MAX: usize = 3;
@@ -63,7 +62,7 @@ pub(super) fn warn_if_blocked(rpc: &RpcArgs, addresses: &[Text]) {
 /// The members' port, and what is blocked. `None` if there is nothing to test, or the agent cannot do it.
 fn test(rpc: &RpcArgs, addresses: &[Text]) -> Option<(u16, Vec<Finding>)> {
     let mut client = connect_quietly(rpc)?;
-    let stats = client.stats().ok().filter(|stats| is_at_least(stats, [0, 7]))?;
+    let stats = client.stats().ok().filter(|stats| AgentKind::of(stats) == AgentKind::Current)?;
     let own = stats.get(&b"agent"[..])?.get(&b"name"[..])?;
     let mut members = client.members().ok()?;
     members.retain(|member| member.status == "alive" && member.name != *own);

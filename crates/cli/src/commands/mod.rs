@@ -17,7 +17,7 @@ use villein_core::text::Secret;
 use villein_rpc::request::Query;
 use villein_rpc::response::{QueryAnswer, TextMap, refusal};
 use villein_rpc::voters::reworded;
-use villein_rpc::{Client, ConnectError, QueryAnswers, RpcError, Text, listener};
+use villein_rpc::{AgentKind, Client, ConnectError, QueryAnswers, RpcError, Text, listener};
 
 use self::suggest::unknown_member;
 use crate::args::{RpcArgs, split_tag};
@@ -72,6 +72,10 @@ pub(crate) mod why;
 /// Socket of the packaged service.
 const SOCKET: &str = "/run/villein/rpc.sock";
 
+/// What Villein's own commands say to an agent of an unsupported release.
+const AGENT_TOO_OLD: &str =
+    "The agent is too old for this command: upgrade it to Villein 0.9 or later, and restart it.";
+
 /// Result of a command.
 pub(crate) type Outcome = Result<(), Failure>;
 
@@ -122,22 +126,50 @@ enum OwnerCheck {
 
 /// Connects to the agent named by the flags or the environment (cli.md 2). By default the packaged service's socket is
 /// tried first, because the agent can identify the user there. A listener of another user is refused, so the command may
-/// send secrets and trust the answers.
+/// send secrets and trust the answers. So is an agent that is [too old](AgentKind::TooOld).
 fn connect(rpc: &RpcArgs) -> Result<Client, Failure> {
-    connect_or(rpc, OwnerCheck::Always, describe_connect_error)
+    connect_or(rpc, OwnerCheck::Always, describe_connect_error).and_then(refuse_old_agent)
 }
 
 /// Like [`connect`], for a command that neither sends nor trusts a secret. It also works with another user's agent.
 fn connect_without_secrets(rpc: &RpcArgs) -> Result<Client, Failure> {
-    connect_or(rpc, OwnerCheck::ForToken, describe_connect_error)
+    connect_or(rpc, OwnerCheck::ForToken, describe_connect_error).and_then(refuse_old_agent)
 }
 
-/// Like [`connect`], for the commands that Serf has too. Scripts match Serf's error text. Any listener is trusted.
+/// Like [`connect`], for `kv`. A token for keys admits nothing else, so the agent would log a warning if a client that has
+/// only this token asked for its release.
+fn connect_for_keys(rpc: &RpcArgs) -> Result<Client, Failure> {
+    let has_kv_token = std::env::var_os("VILLEIN_KV_TOKEN").is_some_and(|token| !token.is_empty());
+    if has_kv_token && token(rpc).is_none() {
+        return connect_or(rpc, OwnerCheck::Always, describe_connect_error);
+    }
+    connect(rpc)
+}
+
+/// Serf passes, because some commands work with it. It refuses the requests of the others.
+fn refuse_old_agent(mut client: Client) -> Result<Client, Failure> {
+    match client.stats() {
+        Ok(stats) if AgentKind::of(&stats) == AgentKind::TooOld => {
+            Err(Failure::Message(AGENT_TOO_OLD.into()))
+        }
+        // Without the RPC token, the command's own request is refused too, and its message says what failed.
+        Ok(_) | Err(RpcError::Refused(_)) => Ok(client),
+        Err(error) => Err(failed("Error querying the agent")(error)),
+    }
+}
+
+/// Whether the agent has the requests that Serf lacks. Commands that work with any agent ask before they send one.
+fn is_current(client: &mut Client) -> Result<bool, RpcError> {
+    Ok(AgentKind::of(&client.stats()?) == AgentKind::Current)
+}
+
+/// Like [`connect`], for the commands that Serf has too. Scripts match Serf's error text. Any listener is trusted, and
+/// any release is accepted.
 fn connect_as_serf(rpc: &RpcArgs) -> Result<Client, Failure> {
     connect_or(rpc, OwnerCheck::Never, |error| format!("Error connecting to Serf agent: {error}"))
 }
 
-/// Like [`connect`], but prints nothing on failure.
+/// Like [`connect`], but prints nothing on failure, and accepts any release.
 fn connect_quietly(rpc: &RpcArgs) -> Option<Client> {
     connect_quietly_with(rpc, OwnerCheck::Always)
 }
@@ -270,9 +302,12 @@ fn failed(what: &str) -> impl FnOnce(RpcError) -> Failure {
     move |error| Failure::Message([what.as_bytes(), b": ", &error_text(&error)].concat())
 }
 
-/// Text of an error. For a refusal these are the exact bytes from the agent.
+/// Text of an error. For a refusal these are the exact bytes from the agent, unless they lack a remedy.
 fn error_text(error: &RpcError) -> Vec<u8> {
     match error {
+        RpcError::Refused(words) if *words == refusal::UNSUPPORTED_COMMAND => {
+            b"the agent does not support this command: if it is Serf, replace it with Villein".to_vec()
+        }
         RpcError::Refused(words) => reworded(words).to_vec(),
         other => other.to_string().into_bytes(),
     }
@@ -357,18 +392,6 @@ fn print_line(out: &mut impl io::Write, parts: &[&[u8]]) -> io::Result<()> {
     let mut line = parts.concat();
     line.push(b'\n');
     out.write_all(&line)
-}
-
-/// Like [`failed`], for a request that release 0.6 has added.
-fn failed_in_0_6(what: &'static str, error: RpcError) -> Failure {
-    match error {
-        RpcError::Refused(why) if why == villein_rpc::response::refusal::UNSUPPORTED_COMMAND => {
-            Failure::Message(
-                format!("{what}: the agent is older than Villein 0.6: upgrade and restart it").into(),
-            )
-        }
-        error => failed(what)(error),
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! `notify-test`: has the agent run its handlers of `problem` with a test message.
 
 use super::waiting::Reminder;
-use super::{Outcome, connect_without_secrets, failed_in_0_6};
+use super::{Outcome, connect_without_secrets, failed};
 use crate::args::NotifyTestArgs;
 use std::io::Write;
 use villein_rpc::Request;
@@ -9,6 +9,6 @@ use villein_rpc::Request;
 pub(crate) fn run(args: &NotifyTestArgs, out: &mut impl Write) -> Outcome {
     let mut client = connect_without_secrets(&args.rpc)?;
     let _reminder = Reminder::new(|| Some("Waiting for the handlers to exit.".to_owned()));
-    client.perform(&Request::NotifyTest).map_err(|error| failed_in_0_6("Error sending the test", error))?;
+    client.perform(&Request::NotifyTest).map_err(failed("Error sending the test"))?;
     Ok(writeln!(out, "This host's handlers of 'problem' have accepted a test message.")?)
 }

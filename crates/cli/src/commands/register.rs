@@ -6,9 +6,8 @@ use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::model::remedy::argument;
 use villein_agent::internal::text::escape;
 use villein_rpc::instances::{Deregister, Register, RegisterCheck};
-use villein_rpc::release::is_at_least;
-use villein_rpc::response::{TextMap, refusal};
-use villein_rpc::{Request, RpcError, Text};
+use villein_rpc::response::TextMap;
+use villein_rpc::{Request, Text};
 
 use super::catalog::Catalog;
 use super::{
@@ -59,14 +58,6 @@ pub(crate) fn register(args: &RegisterArgs, out: &mut impl Write) -> Outcome {
     let done = format!("Registered service {}{port}{id}.", args.service);
     // If this fails, so does the registration, with a better message.
     let before = Catalog::fetch(&mut connect(&args.rpc)?, std::slice::from_ref(&args.service)).ok();
-    // Release 0.4 would ignore all checks but the first.
-    if !request.checks.is_empty()
-        && before.as_ref().is_some_and(|catalog| !is_at_least(&catalog.stats, [0, 5]))
-    {
-        return Err(Failure::Message(
-            "Several checks need an agent of 0.5 or later. Upgrade and restart it.".into(),
-        ));
-    }
     let replaced = before.and_then(|catalog| replaced_port(&catalog, &request));
     perform(&args.rpc, &Request::Register(request), "Error registering the instance")?;
     if let Some(port) = replaced {
@@ -156,11 +147,5 @@ pub(super) fn perform(rpc: &RpcArgs, request: &Request, context: &'static str) -
     // The URL of a check may contain a secret.
     let mut client =
         if matches!(request, Request::Register(_)) { connect(rpc) } else { connect_without_secrets(rpc) }?;
-    client.perform(request).map_err(|error| match error {
-        RpcError::Refused(why) if why == refusal::UNSUPPORTED_COMMAND => Failure::Message(
-            format!("{context}: the running agent is too old for this command. Upgrade and restart it.")
-                .into(),
-        ),
-        error => failed(context)(error),
-    })
+    client.perform(request).map_err(failed(context))
 }

@@ -26,9 +26,8 @@ use super::config::CONFIG_DIR;
 use super::{Failure, Format, Outcome, connect, output_format, succeed};
 use crate::args::ReloadArgs;
 
-const OLD_AGENT: &str = "This agent can neither preview a change nor report its result, because it is Serf or older than \
-                         Villein 0.8. Nothing was changed. Upgrade and restart it, or run 'villein validate -strict \
-                         /etc/villein' and then 'systemctl reload villein'.";
+const SERF_AGENT: &str = "This agent can neither preview a change nor report its result, because it is Serf. Nothing was \
+                          changed. To reload it, send it SIGHUP.";
 
 const NEEDS_ROOT: &str = "This agent runs under hardening.conf, and only root can renew its private copies of the \
                           configuration. Nothing was changed. Run the command as root on the agent's host.";
@@ -83,7 +82,7 @@ fn request(args: &ReloadArgs) -> Result<ReloadReport, Failure> {
     };
 
     match call(&mut client, flags.clone(), |progress| tracker.on_progress(progress)) {
-        Err(RpcError::Refused(why)) if why == UNSUPPORTED_COMMAND => Err(Failure::Message(OLD_AGENT.into())),
+        Err(RpcError::Refused(why)) if why == UNSUPPORTED_COMMAND => Err(Failure::Message(SERF_AGENT.into())),
         Err(RpcError::Refused(why)) if why == NEEDS_STAGING => {
             request_with_copies(&mut client, flags, tracker)
         }

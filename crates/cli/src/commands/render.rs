@@ -62,7 +62,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let name = catalog.stat("agent", "name").cloned().unwrap_or_default();
     if let Form::Template(template) = &form
         && target(args).is_none()
-        && villein_rpc::release::is_at_least(&catalog.stats, [0, 7])
+        && villein_rpc::AgentKind::of(&catalog.stats) == villein_rpc::AgentKind::Current
     {
         entries::warn_of_other_settings(Path::new(&template.name), args);
     }
@@ -177,7 +177,7 @@ fn leaders(catalog: &Catalog) -> Vec<(String, Host)> {
 /// Removes the members that have left for good, as the agent does for its own hosts files.
 fn omit_departed(members: &mut Vec<Member>, args: &RenderArgs) {
     let has_left = |member: &Member| member.status == "left";
-    // Serf and releases before 0.3 close the connection at this request. With them every leave counts as final.
+    // Serf closes the connection at this request. With it, every leave counts as final.
     let client =
         members.iter().any(has_left).then(|| connect_quietly_with(&args.rpc, OwnerCheck::ForToken)).flatten();
     let returning = client.and_then(|mut client| client.returning().ok()).unwrap_or_default();

@@ -18,7 +18,6 @@ use villein_agent::internal::model::problem::listed;
 use villein_agent::internal::text::escape;
 use villein_core::crypto::{Key, RANDOM, newest};
 use villein_rpc::client::KeyAnswer;
-use villein_rpc::release::is_at_least;
 use villein_rpc::{Client, RpcError, Text};
 
 use super::{Failure, Outcome, error_text, failed, warn};
@@ -209,7 +208,7 @@ impl<W: Write> Rotation<'_, W> {
     fn check_failed(&mut self) -> Result<(), Failure> {
         let failed = || failed("Error retrieving members");
         // In this order, a host whose time is over meanwhile is in one of the two lists.
-        let has_status = is_at_least(&self.client.stats().map_err(failed())?, [0, 3]);
+        let has_status = super::is_current(self.client).map_err(failed())?;
         let returning = if has_status { self.client.returning().map_err(failed())? } else { Vec::new() };
         let members = self.client.members().map_err(failed())?;
         let gone =

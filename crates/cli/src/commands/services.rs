@@ -43,10 +43,9 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
     let selected: Vec<_> = named.iter().copied().filter(|one| filter.matches(*one)).collect();
     let all: Vec<_> =
         selected.iter().copied().filter(|one| states.is_empty() || states.contains(&one.health)).collect();
-    // Only its host knows why a check fails. An agent of Serf or of an older release cannot ask.
+    // Only its host knows why a check fails. Serf cannot ask.
     let has_failure = all.iter().any(|one| one.health == Health::Unhealthy);
-    let status =
-        has_failure.then(|| super::status::fetch(&mut client, "".into()).ok()).flatten().unwrap_or_default();
+    let status = has_failure.then(|| client.status(Text::default()).ok()).flatten().unwrap_or_default();
     let reasons = Reasons::new(&status.faults);
     // A job has no address, so programs that read the list must not get it.
     let lists_jobs =

@@ -44,11 +44,6 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     }
 }
 
-/// The status of a member, or of the cluster if `node` is empty. It has codes, whichever release the agent runs.
-pub(super) fn fetch(client: &mut Client, node: Text) -> Result<Status, RpcError> {
-    client.status(node).map(status::with_codes)
-}
-
 /// Returns the exit status: the worst of all that were asked for.
 fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Result<u8, Failure> {
     let format = output_format(&args.format)?;
@@ -58,9 +53,13 @@ fn show(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Res
     let mut client = connect_without_secrets(&args.rpc)?.patient();
     let (mut worst, whole) = (0, [Text::default()]);
     for (number, node) in if args.words.is_empty() { &whole[..] } else { &args.words }.iter().enumerate() {
-        let status = match fetch(&mut client, node.clone()) {
+        let status = match client.status(node.clone()) {
             Err(RpcError::Refused(why)) if why == refusal::UNSUPPORTED_COMMAND => {
-                return Err(b"This agent does not support 'status' (it is Serf or an older release). Use 'villein members'.".to_vec().into());
+                return Err(
+                    b"This agent does not support 'status', because it is Serf. Use 'villein members'."
+                        .to_vec()
+                        .into(),
+                );
             }
             Err(error @ RpcError::Refused(_)) if !node.is_empty() => {
                 let status = of_subject(&mut client, node, error)?;
@@ -213,6 +212,7 @@ fn clock(unix_seconds: i64, status: &Status) -> Clock {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use villein_rpc::response::SiteStatus;
 
     fn list(title: &str, count: usize, text: impl Fn(usize) -> &'static str) -> StatusList {
         let item = |at| StatusItem { name: format!("name{at}").into(), text: text(at).into(), at: 0 };
@@ -244,9 +244,11 @@ Services: 1 down, 38 partly healthy, 1 healthy (349/400 instances)
     }
 
     #[test]
-    fn sites_of_an_older_agent_come_first() {
+    fn sites_come_first() {
         let lists = vec![list(title::SERVICES, 1, |_| "1/1 healthy"), list(title::SITES, 1, |_| "answers")];
-        let status = Status { headline: "Fine.".into(), lists, ..Status::default() };
+        let sites =
+            vec![SiteStatus { name: "name0".into(), health: "healthy".into(), ..SiteStatus::default() }];
+        let status = Status { headline: "Fine.".into(), lists, sites, ..Status::default() };
         assert_eq!(
             text(&status, false, Terminal::PLAIN),
             "Fine.\n\nSites: name0 answers\nServices: name0 1/1 healthy\n"

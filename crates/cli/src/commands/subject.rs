@@ -1,6 +1,6 @@
 //! Finds the service or the duty that a name stands for, and judges its health for `status` and `doctor`.
 //!
-//! A singleton often has one name for both, and then both count. It sends only requests that earlier releases know.
+//! A singleton often has one name for both, and then both count.
 //! Invariant: the verdict is never good for something that no host offers.
 
 mod duty;
@@ -8,14 +8,13 @@ mod duty;
 use villein_agent::internal::model::status_items::title;
 use villein_agent::internal::ops::status::count_problems;
 use villein_agent::internal::text::escape;
-use villein_rpc::release::has_extensions;
 use villein_rpc::response::{Finding, Status, StatusFault, StatusItem, StatusList, Trace, verdict};
 use villein_rpc::{Client, RpcError, Text};
 use villein_sorted::internal::StableSort;
 
 use self::duty::DutyState;
+use super::why;
 use super::why::service::Explanation;
-use super::{status, why};
 use crate::terminal::Terminal;
 
 /// A service, a duty, or both.
@@ -30,12 +29,7 @@ impl Subject {
     pub(super) fn fetch(client: &mut Client, name: &Text) -> Result<Option<Subject>, RpcError> {
         let account = why::fetch(client, name)?;
         let service = Explanation::fetch(client, &account)?;
-
-        // The oldest agents close the connection at `status`, and `doctor` still needs it for an unknown name.
-        if service.is_none() && !has_extensions(&client.stats()?) {
-            return Ok(None);
-        }
-        let cluster = status::fetch(client, Text::default())?;
+        let cluster = client.status(Text::default())?;
         let duty = DutyState::fetch(client, &account, &cluster)?;
         Ok((service.is_some() || duty.is_some()).then_some(Subject { service, duty, cluster }))
     }

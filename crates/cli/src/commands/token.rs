@@ -1,7 +1,6 @@
 //! `token`: prints a join token. Errors go to stderr, because the output is usually redirected to a file.
 
-use super::enrollment::failure;
-use super::{Failure, Outcome, connect, warn};
+use super::{Failure, Outcome, connect, failed, warn};
 use crate::args::TokenArgs;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -36,7 +35,6 @@ fn names_only_localhost(token: &JoinToken) -> bool {
 
 /// Asks the agent for a join token.
 pub(super) fn fetch(client: &mut Client) -> Result<String, Failure> {
-    let reply: Token =
-        client.call(&Request::Token).map_err(|error| failure("Error creating a join token", error))?;
+    let reply: Token = client.call(&Request::Token).map_err(failed("Error creating a join token"))?;
     Ok(reply.token.to_string())
 }

@@ -63,8 +63,9 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
             writeln!(out, "{count}")?;
             return Ok(());
         }
-        // Waiting does not help with an invalid expression.
-        let is_in_vain = matches!(&counted, Err(Failure::Message(why)) if why.starts_with(NO_EXPRESSION));
+        // Waiting does not help with an invalid expression, or with an agent that needs an upgrade.
+        let is_in_vain = matches!(&counted, Err(Failure::Message(why))
+            if why.starts_with(NO_EXPRESSION) || why == super::AGENT_TOO_OLD.as_bytes());
         if is_in_vain || limit.is_some_and(|limit| begin.elapsed() + PAUSE > limit) {
             let Ok(count) = counted else { return counted.map(drop) };
             writeln!(out, "{count}")?;

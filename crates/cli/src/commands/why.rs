@@ -44,7 +44,6 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
             finding.remedy = Text::default();
             hint = "Run 'villein why NAME' for details.\n";
         }
-        let found: Vec<_> = found.into_iter().map(Into::into).collect();
         return Ok(out.write_all((doctor::shown(&found, format, terminal) + hint).as_bytes())?);
     }
     for node in &args.words {

@@ -15,6 +15,7 @@ macro_rules! agent_tests {
     };
 }
 
+mod agent_kinds;
 mod agents;
 mod arguments;
 mod command_line;

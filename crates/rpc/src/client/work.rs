@@ -1,7 +1,8 @@
 //! Commands that drain the agent's host and return it to service.
 
 use super::{Client, RpcError};
-use crate::request::{Drain, DrainService, Heed, Request};
+use crate::drain::AwaitDrain;
+use crate::request::{Drain, DrainService, Request};
 use crate::response::Finding;
 use std::time::Duration;
 
@@ -16,18 +17,13 @@ impl Client {
         self.call_within(&Request::DrainService(drain), None)
     }
 
-    /// Waits until all members have applied the host's drain state. Returns what is still blocking at the timeout.
-    pub fn heed(&mut self, heed: Heed) -> Result<Vec<Finding>, RpcError> {
-        let more = Duration::from_nanos(heed.timeout);
-        self.call_within(&Request::Heed(heed), self.reply_timeout.map(|limit| limit.saturating_add(more)))
-    }
-
-    /// Like [`Client::heed`], but the findings also have notes, which are no failure. Those with the weight `note` name
-    /// readers that the drain has stopped waiting for. See [`unasked`](crate::drain::unasked) for the others.
-    pub fn await_drain(&mut self, barrier: Heed) -> Result<Vec<Finding>, RpcError> {
+    /// Waits until all members have applied the host's drain state. Returns what is still blocking at the timeout, and
+    /// notes, which are no failure. Those with the weight `note` name readers that the drain has stopped waiting for. See
+    /// [`unasked`](crate::drain::unasked) for the others.
+    pub fn await_drain(&mut self, barrier: AwaitDrain) -> Result<Vec<Finding>, RpcError> {
         let more = Duration::from_nanos(barrier.timeout);
         self.call_within(
-            &Request::AwaitDrain(barrier.into()),
+            &Request::AwaitDrain(barrier),
             self.reply_timeout.map(|limit| limit.saturating_add(more)),
         )
     }

@@ -38,8 +38,6 @@ pub(crate) struct Io {
     pub(super) output: Vec<u8>,
     /// Whether the agent has accepted the present connection.
     pub(super) is_ready: bool,
-    /// Whether it is of release 0.4, which closes the connection at a later request.
-    pub(super) is_agent_old: bool,
     /// The error for all use of keys, if it belongs to another user.
     pub(super) untrusted: Option<Error>,
     parked: BTreeMap<Id, Vec<Waker>>,

@@ -59,7 +59,7 @@ impl Keys {
             if !io.is_ready || watch.seq.is_some() || io.now < watch.due {
                 continue;
             }
-            match io.is_agent_old.then_some(Error::UnsupportedAgent).or_else(|| io.untrusted.clone()) {
+            match io.untrusted.clone() {
                 Some(error) => watch.on_reply(*id, Err(error), io),
                 None => watch.seq = Some(io.send(&Request::Kv(watch.request.clone()), Purpose::Keys(*id))),
             }

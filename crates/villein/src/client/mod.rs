@@ -30,12 +30,11 @@ use crate::state::{CloseReason, ConnectionState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::Waker;
 use std::time::Duration;
-use villein_rpc::release::{has_extensions, is_at_least};
 use villein_rpc::request::{Auth, Handshake, VERSION};
 use villein_rpc::response::{LeaseRecord, Stats};
 use villein_rpc::session::Response;
 use villein_rpc::watch::{AgentState, SERVICE_CHANGED};
-use villein_rpc::{Record, Request};
+use villein_rpc::{AgentKind, Record, Request};
 
 /// Longest wait for the last reply of a leave. An agent that works takes a few seconds.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -272,12 +271,11 @@ impl Client {
             Purpose::Greeting => drop(reply?),
             Purpose::Stats => {
                 let stats: Stats = decode(&reply?)?;
-                if !has_extensions(&stats) {
+                if AgentKind::of(&stats) != AgentKind::Current {
                     return Err(Error::UnsupportedAgent);
                 }
                 let name = stats.get(&b"agent"[..]).and_then(|agent| agent.get(&b"name"[..]));
                 self.name = name.map(ToString::to_string).unwrap_or_default();
-                self.io.is_agent_old = !is_at_least(&stats, [0, 5]);
                 self.acknowledge();
                 self.io.send(&Request::Watch, Purpose::Watch);
             }
@@ -315,11 +313,7 @@ impl Client {
             Phase::Open => self.io.log.push((false, "connected to the agent again".to_owned())),
             _ => return,
         }
-        if self.io.is_agent_old {
-            self.state.set(ConnectionState::Connected, &mut self.io);
-        } else {
-            self.io.send(&Request::State(AgentState::default()), Purpose::State);
-        }
+        self.io.send(&Request::State(AgentState::default()), Purpose::State);
         self.leases.on_connected(&mut self.io);
         self.services.on_connected(&self.io);
         self.io.wake_all();
@@ -369,7 +363,7 @@ impl Client {
 
     /// Shows the host's agent that this process runs. An embedded agent stops together with it.
     fn acknowledge(&mut self) {
-        if !self.options.is_embedded && !self.io.is_agent_old {
+        if !self.options.is_embedded {
             self.io.send(&Request::Ack, Purpose::Nobody);
         }
     }

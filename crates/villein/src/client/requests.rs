@@ -36,7 +36,6 @@ impl Client {
                 Some(Error::Rejected(format!("the request is far too large: it has {} bytes", encoded.len())))
             }
             Phase::Parting(_) | Phase::Closed(_) => Some(self.state.closed()),
-            _ if self.io.is_agent_old && matches!(request, Request::Kv(_)) => Some(Error::UnsupportedAgent),
             _ if self.io.is_ready && matches!(request, Request::Kv(_)) => self.io.untrusted.clone(),
             _ => (!self.io.is_ready).then_some(Error::Disconnected),
         };

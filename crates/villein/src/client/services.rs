@@ -81,8 +81,8 @@ impl Services {
         }
         match found {
             Some((all, None)) => watch.latest = Some(all),
-            Some((certain, _)) if !io.is_agent_old => watch.merge(certain, own),
-            _ => {}
+            Some((certain, _)) => watch.merge(certain, own),
+            None => {}
         }
         io.wake(id);
     }

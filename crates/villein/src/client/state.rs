@@ -26,10 +26,9 @@ impl State {
     }
 
     /// The outcome of `joined`, once there is one.
-    pub(crate) fn joined(&self, io: &Io) -> Option<Result<(), Error>> {
+    pub(crate) fn joined(&self) -> Option<Result<(), Error>> {
         match self.current {
             ConnectionState::Closed(_) => Some(Err(self.closed())),
-            ConnectionState::Connected if io.is_agent_old => Some(Err(Error::UnsupportedAgent)),
             state => (state == ConnectionState::Connected).then_some(Ok(())),
         }
     }

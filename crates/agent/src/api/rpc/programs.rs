@@ -17,7 +17,7 @@ use villein_rpc::watch::{AgentState, state};
 use villein_rpc::{Reply, Request, ResponseHeader};
 use villein_sorted::internal::SortedSet;
 
-/// The part of a session that only clients of release 0.5 or later use.
+/// The part of a session that only programs on the library use.
 #[derive(Debug, Default)]
 pub(super) struct Program {
     /// Whether it has sent `state`; and the one that waits, with the state that the client knows.

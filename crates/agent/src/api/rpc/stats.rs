@@ -77,7 +77,7 @@ pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stat
     if let Some(reason) = cx.stale {
         stats.insert("doubt".into(), section([("reason", reason.text().into())]));
     }
-    // A client that finds no such section need not ask for `instances`, which older agents would hang up on.
+    // A client that finds no such section need not ask for `instances`, which Serf would hang up on.
     if cx.lists.total().instances > 0
         || cx.settings.dynamic.docker.is_some()
         || cx.leaders.live(cx.node).next().is_some()

@@ -2,10 +2,7 @@
 
 use crate::cx::Cx;
 use crate::limits::{FAILED_APART, FAILED_TOGETHER};
-use crate::model::problem::row::Subject;
-use crate::model::problem::{
-    Age, Code, Placed, Problem, ReleasedProblem, Severity, causes, counted, kind, listed,
-};
+use crate::model::problem::{Age, Code, Placed, Problem, Severity, causes, counted, kind, listed};
 use crate::model::remedy;
 use crate::model::tags::is_reserved;
 use crate::problems::causes::explanation::{Explainer, Explanation, first_of_all};
@@ -13,7 +10,7 @@ use crate::problems::causes::maintenance::PlannedWork;
 use std::cmp::Reverse;
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_rpc::response::{Status, StatusFault};
+use villein_rpc::response::StatusFault;
 use villein_sorted::internal::{SortedMap, StableSort};
 
 /// A problem that several hosts may share, with the record that clients get.
@@ -97,41 +94,6 @@ pub fn count_problems(all: &[StatusFault]) -> String {
         if fault.weight == Severity::Critical.word() { Severity::Critical } else { Severity::Warning }
     };
     counted(all.iter().filter(|fault| fault.cause == 0).map(severity))
-}
-
-/// Adds the codes and causes that an agent before 0.7 does not send.
-pub fn with_codes(status: Status) -> Status {
-    if status.faults.iter().all(|fault| !fault.code.is_empty()) {
-        return status;
-    }
-    Status { faults: records(status.faults.into_iter().map(translated).collect()), ..status }
-}
-
-fn translated(record: StatusFault) -> Line {
-    let is_critical = record.weight == Severity::Critical.word();
-    let with_subject = |subject: String| {
-        let released = ReleasedProblem {
-            severity: if is_critical { Severity::Critical } else { Severity::Warning },
-            kind: record.kind.to_string(),
-            subject,
-            what: record.text.to_string(),
-            why: String::new(),
-            remedy: record.remedy.to_string(),
-            age: Age::Unknown,
-        };
-        released.decode(None)
-    };
-
-    // The line of a problem without a subject has its hosts in that column.
-    let mut problem = with_subject(record.subject.to_string());
-    if problem.code == Code::Other {
-        problem = with_subject(String::new());
-    }
-
-    // The line has only the last part of a path.
-    let name = if problem.row().subject == Subject::File { "" } else { problem.name.as_str() };
-    let record = StatusFault { code: problem.code_text().into(), name: name.into(), ..record };
-    Line { problem, record }
 }
 
 /// Lines for the failed hosts. A tag that they share comes before their names, because it points to the cause.

@@ -15,7 +15,7 @@ mod overview;
 mod sites;
 
 pub use self::json::{json, problems_json, severity_name};
-pub use self::lines::{count_problems, with_codes};
+pub use self::lines::count_problems;
 pub use crate::problems::reports::details::is_failure;
 
 use self::decoder::Decoder;

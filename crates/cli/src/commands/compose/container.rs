@@ -1,11 +1,8 @@
 //! A container as `docker inspect` prints it.
 
-use std::net::IpAddr;
-
 use jiff::Timestamp;
 use serde::Deserialize;
-use serde_json::{Value, json};
-use villein_agent::internal::features::docker::preview;
+use serde_json::Value;
 
 use super::definition::Setting;
 
@@ -102,16 +99,6 @@ impl Container {
         others.iter().any(|other| other.id == self.id)
     }
 
-    /// The IDs that an agent with this address gives its instances.
-    pub(super) fn instance_ids(&self, address: IpAddr) -> Vec<String> {
-        let inspection = json!({
-            "Name": self.name, "Config": self.config, "HostConfig": self.host_config, "NetworkSettings": self.network_settings,
-        });
-        let found = preview(&inspection, &Value::Null, address);
-        // The obstacle may be a label of its image, which the agent ignores.
-        if found.obstacle.is_some() { vec![self.name().to_owned()] } else { found.ids }
-    }
-
     /// Empty if it lacks the setting.
     pub(super) fn value(&self, setting: Setting<'_>) -> String {
         let list = |key: &str| self.config[key].as_array().into_iter().flatten().filter_map(Value::as_str);
@@ -128,21 +115,4 @@ impl Container {
 
 pub(super) fn listed(containers: &[Container]) -> String {
     containers.iter().map(Container::name).collect::<Vec<_>>().join(", ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn instance_ids_follow_from_the_labels() {
-        let ids = |labels: Value| {
-            let all = json!({"Name": "/wiki", "Config": {"Labels": labels}, "HostConfig": {}, "NetworkSettings": {}});
-            Container::deserialize(all).expect("it is valid").instance_ids([10, 0, 0, 1].into())
-        };
-        let labels =
-            json!({"villein.service": "a", "villein.port": "80", "villein.services.admin.port": "81"});
-        assert_eq!(ids(labels), ["wiki", "wiki-admin"]);
-        assert_eq!(ids(json!({})), [""; 0]);
-    }
 }

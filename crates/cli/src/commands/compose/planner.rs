@@ -16,6 +16,7 @@ use super::agent::Agent;
 use super::container::Container;
 use super::definition::Definition;
 use super::files::{Files, SEPARATE};
+use super::instance::LocalInstance;
 use super::plan::Plan;
 use super::project::Project;
 use super::{dependents, docker};
@@ -129,7 +130,8 @@ impl<'a> Planner<'a, '_> {
     }
 
     fn is_of(&self, instance: Instance<'_>, containers: &[Container]) -> bool {
-        instance.host().name == self.agent.name && self.agent.local(instance, &self.catalog).is_of(containers)
+        instance.host().name == self.agent.name
+            && LocalInstance::of(instance, &self.catalog).is_of(containers)
     }
 
     pub(super) fn instances(&self, of: &[Container]) -> Vec<Instance<'_>> {

@@ -16,8 +16,7 @@ use crate::terminal::Terminal;
 /// Exit status if nothing was found, but not everything was examined.
 const INCOMPLETE: u8 = 2;
 
-const OLD_AGENT: &str =
-    "No host was examined, because this agent is Serf or older than Villein 0.7. Upgrade and restart it.";
+const SERF_AGENT: &str = "No host was examined, because this agent is Serf.";
 
 pub(super) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let format = output_format(&args.format)?;
@@ -25,7 +24,7 @@ pub(super) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     let mut client = connect(&args.rpc)?.patient();
     let request = Request::Audit(Doctor { nodes: args.words.clone() });
     let findings: Vec<Finding> = client.call(&request).map_err(|error| match error {
-        RpcError::Refused(why) if why == UNSUPPORTED_COMMAND => Failure::Message(OLD_AGENT.into()),
+        RpcError::Refused(why) if why == UNSUPPORTED_COMMAND => Failure::Message(SERF_AGENT.into()),
         error => failed("Error querying the agent")(error),
     })?;
 

@@ -26,10 +26,6 @@ use super::{
 };
 use crate::args::DrainArgs;
 
-/// Time allowed for members to apply the change if the agent has no drain barrier. That happens after an upgrade, while
-/// the old agent is still running.
-const UNASKED: Duration = Duration::from_secs(3);
-
 /// Time for the agent to find a container that has only just been started.
 const DISCOVERY: Duration = Duration::from_secs(2);
 
@@ -48,12 +44,6 @@ To drain one service, use -service=NAME or -instance=ID. To end a drain, use -of
 /// What is known of the agent.
 struct Agent {
     host: String,
-    /// Whether it knows the request `await-drain`. An older one would close the connection.
-    has_notes: bool,
-    /// Whether a second barrier leaves the first one alone.
-    takes_looks: bool,
-    /// Whether its statistics name the drains that are in force.
-    lists_drains: bool,
     /// For each target of `-off`, the other drains that still apply to it.
     remaining: Vec<(Target, Target)>,
     /// The names of its leases before the drain; `None` if they are unknown.
@@ -61,15 +51,8 @@ struct Agent {
 }
 
 impl Agent {
-    fn unknown(has_notes: bool) -> Agent {
-        Agent {
-            host: "this host".to_owned(),
-            has_notes,
-            takes_looks: false,
-            lists_drains: false,
-            remaining: Vec::new(),
-            leases: None,
-        }
+    fn unknown() -> Agent {
+        Agent { host: "this host".to_owned(), remaining: Vec::new(), leases: None }
     }
 }
 
@@ -86,11 +69,6 @@ impl Change {
     /// Compares an order with the drains that are in force.
     fn of(order: &Order, client: &mut Client) -> Result<Change, Failure> {
         let stats = client.stats().map_err(failed("Error querying the agent"))?;
-        if !villein_rpc::release::is_at_least(&stats, [0, 5]) {
-            return Err(Failure::Message(
-                "-detailed-exitcode needs an agent of 0.5 or later. Nothing was changed.".into(),
-            ));
-        }
 
         // The end of a drain also ends those of the target's twins. But the maintenance of one twin is no drain of another.
         let in_force = drain::in_force(&stats);
@@ -121,11 +99,8 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     let mut client = connect_without_secrets(&args.rpc)?;
     // A shutdown must not wait for the catalog.
     let agent = if args.shutdown { None } else { look_ahead(&mut client, args, &targets)? };
-    let agent = agent.unwrap_or_else(|| {
-        Agent::unknown(
-            args.shutdown && client.stats().is_ok_and(|stats| villein_rpc::release::has_extensions(&stats)),
-        )
-    });
+    let is_known = agent.is_some();
+    let agent = agent.unwrap_or_else(Agent::unknown);
     let reservation = args.safe.then(|| safe::check(&mut client, &targets)).transpose()?;
 
     let mut unconfirmed = Vec::new();
@@ -138,11 +113,11 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
             reason: DrainReason::new(&args.reason),
             timeout_ns: timeout,
         };
-        let compares = args.detailed_exitcode || (args.off && agent.lists_drains);
+        let compares = args.detailed_exitcode || (args.off && is_known);
         let change = if compares { Change::of(&order, &mut client)? } else { Change::Needed };
         has_changed |= change == Change::Needed;
 
-        let _reminder = agent.takes_looks.then(|| remind(args, &order, &agent.host));
+        let _reminder = is_known.then(|| remind(args, &order, &agent.host));
         let ending = drain_one(&mut client, &order, change, &agent, reservation.as_ref(), out);
         unconfirmed.extend(ending.inspect_err(|_| safe::release(&mut client, reservation.as_ref()))?);
     }
@@ -162,7 +137,7 @@ fn remind(args: &DrainArgs, order: &Order, host: &str) -> Reminder {
     let (rpc, barrier) = (args.rpc.clone(), order.barrier());
     let blockers = move || {
         let mut client = connect_quietly_with(&rpc, OwnerCheck::ForToken)?;
-        let request = AwaitDrain { timeout: 0, unasked: false, ..barrier.clone().into() };
+        let request = AwaitDrain { timeout: 0, unasked: false, ..barrier.clone() };
         let mut findings: Vec<Finding> = client.call(&Request::AwaitDrain(request)).ok()?;
         findings.retain(|finding| finding.weight.is_empty());
         Some(findings)
@@ -218,11 +193,6 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, named: &[Target]) -> Result
         if let Some(unknown) = unknown.filter(|_| targets.len() > 1) {
             return Err(Failure::Message(format!("This host has no {unknown}. Nothing was changed.").into()));
         }
-        if !args.reason.is_empty() && !villein_rpc::release::is_at_least(&catalog.stats, [0, 5]) {
-            return Err(Failure::Message(
-                "-reason needs an agent of 0.5 or later. Nothing was changed.".into(),
-            ));
-        }
         for service in
             drain::last_healthy(&all, host, targets, &[]).iter().filter(|_| !args.off && !args.safe)
         {
@@ -231,7 +201,6 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, named: &[Target]) -> Result
             ));
         }
         warn_of_unaware(&catalog, host, targets);
-        let has_notes = villein_rpc::release::has_extensions(&catalog.stats);
         let own: Vec<_> = own.iter().flat_map(|own| own.all_instances()).collect();
         if !args.off {
             note_whole_services(&own, targets);
@@ -243,16 +212,8 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, named: &[Target]) -> Result
             }
         }
         let leases = catalog.stats.get(&b"duties"[..]).into_iter().flat_map(|leases| leases.keys().cloned());
-        let leases = has_notes.then(|| leases.collect());
-        let takes_looks = villein_rpc::release::is_at_least(&catalog.stats, [0, 6]);
-        return Ok(Some(Agent {
-            host: escape::line(host).into_owned(),
-            has_notes,
-            takes_looks,
-            lists_drains: villein_rpc::release::is_at_least(&catalog.stats, [0, 5]),
-            remaining,
-            leases,
-        }));
+        let host = escape::line(host).into_owned();
+        return Ok(Some(Agent { host, remaining, leases: Some(leases.collect()) }));
     }
 }
 
@@ -297,7 +258,7 @@ fn note_whole_services(own: &[Instance<'_>], targets: &[Target]) {
     }
 }
 
-/// Names the older agents, if a target has an instance that is not in the host's tag.
+/// Names the members without the catalog, if a target has an instance that is not in the host's tag.
 fn warn_of_unaware(catalog: &Catalog, host: &Text, targets: &[Target]) {
     let Some(own) = catalog.services.provider(host) else { return };
     let tagged = own.without_list();
@@ -308,7 +269,7 @@ fn warn_of_unaware(catalog: &Catalog, host: &Text, targets: &[Target]) {
     if !hidden.is_empty() && !catalog.unaware.is_empty() {
         let (hosts, hidden) = (listed(&catalog.unaware), listed(&hidden));
         warn(&format!(
-            "Note: {} cannot see {hidden}. That needs Villein 0.4.",
+            "Note: {} cannot see {hidden}. That needs Villein 0.9 or later.",
             escape::line(hosts.as_bytes())
         ));
     }
@@ -319,7 +280,7 @@ fn warn_of_unasked(failed: &[Text], left: &[Text], unsupported: &[Text]) {
     for (members, heading) in [
         (failed, "Warning: not confirmed by failed members"),
         (left, "Note: not confirmed by members that have left"),
-        (unsupported, "Note: not confirmed by members that run Serf, a Villein before 0.3 or no agent"),
+        (unsupported, "Note: not confirmed by members that run Serf, an old Villein or no agent"),
     ] {
         let mut names: Vec<_> = members.iter().map(|name| escape::line(name)).collect();
         names.stable_sort();
@@ -329,7 +290,7 @@ fn warn_of_unasked(failed: &[Text], left: &[Text], unsupported: &[Text]) {
     }
 }
 
-/// Warns of this host's duties that no standby takes over. Serf and release 0.1.0 close the connection at this request.
+/// Warns of this host's duties that no standby takes over.
 fn warn_of_duties(args: &DrainArgs, agent: &Agent) {
     let duties = connect_quietly_with(&args.rpc, OwnerCheck::ForToken)
         .and_then(|mut client| client.duties().ok())
@@ -344,7 +305,7 @@ fn warn_of_duties(args: &DrainArgs, agent: &Agent) {
 
 /// Performs one order for another command, and prints only warnings.
 pub(super) fn quietly(client: &mut Client, order: &Order) -> Outcome {
-    drain_one(client, order, Change::Needed, &Agent::unknown(true), None, &mut io::sink())?
+    drain_one(client, order, Change::Needed, &Agent::unknown(), None, &mut io::sink())?
         .map_or(Ok(()), |why| Err(Failure::Message(why.into())))
 }
 
@@ -356,7 +317,7 @@ pub(super) fn quietly_if_safe(client: &mut Client, orders: &[Order]) -> Result<b
     let targets: Vec<Target> = orders.iter().map(|order| order.target.clone()).collect();
     let Ok(reservation) = safe::check(client, &targets) else { return refused(client) };
 
-    let agent = Agent::unknown(true);
+    let agent = Agent::unknown();
     let first_error = orders.iter().find_map(|order| {
         drain_one(client, order, Change::Needed, &agent, Some(&reservation), &mut io::sink()).transpose()
     });
@@ -374,7 +335,7 @@ fn drain_one(
     client: &mut Client,
     order: &Order,
     change: Change,
-    Agent { host, has_notes, remaining, .. }: &Agent,
+    Agent { host, remaining, .. }: &Agent,
     reservation: Option<&safe::Reservation>,
     out: &mut impl Write,
 ) -> Result<Option<String>, Failure> {
@@ -391,7 +352,7 @@ fn drain_one(
     // No service returns while its host is drained, so the barrier gets the shortest timeout.
     let is_blocked = remaining.contains(&&Target::Host);
     let timeout_ns = if is_blocked { 1 } else { order.timeout_ns };
-    let outcome = perform(client, Order { timeout_ns, ..order.clone() }, change, *has_notes, context)?;
+    let outcome = perform(client, Order { timeout_ns, ..order.clone() }, change, context)?;
     if let Some(reservation) = reservation {
         reservation.confirm(client, order, &outcome)?;
     }
@@ -419,10 +380,6 @@ fn drain_one(
                 ));
                 writeln!(out, "{done}.")?;
             }
-        }
-        drain::Outcome::Unasked => {
-            thread::sleep(UNASKED);
-            writeln!(out, "{done}. The running agent is too old to confirm that it is {state}.")?;
         }
         drain::Outcome::Refused(why) => return Err(failed(context)(RpcError::Refused(why))),
         drain::Outcome::Unconfirmed(_) if is_blocked => {
@@ -508,7 +465,6 @@ fn perform(
     client: &mut Client,
     order: Order,
     change: Change,
-    has_notes: bool,
     context: &'static str,
 ) -> Result<drain::Outcome, Failure> {
     // The end of a drain is always requested, so that the agent refuses a misspelt target.
@@ -520,13 +476,7 @@ fn perform(
             Step::Change(_) if keeps_drain => (Ok(Answer::Done), context),
             Step::Change(request) => (client.perform(&request).map(|()| Answer::Done), context),
             Step::Await(barrier) => {
-                let reply = if has_notes { client.await_drain(barrier) } else { client.heed(barrier) };
-                (reply.map(Answer::Blockers), "Error waiting for the members")
-            }
-            // The drain is confirmed, even if the agent exits now.
-            Step::List(filter) => {
-                let members = client.members_filtered(filter).map(|listing| listing.members);
-                (Ok(Answer::Members(members.unwrap_or_default())), context)
+                (client.await_drain(barrier).map(Answer::Blockers), "Error waiting for the members")
             }
             Step::End(outcome) => return Ok(outcome),
         };

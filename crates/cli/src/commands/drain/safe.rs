@@ -31,7 +31,9 @@ pub(super) struct Reservation {
 pub(super) fn check(client: &mut Client, targets: &[Target]) -> Result<Reservation, Failure> {
     let intent = if targets == [Target::Host] { intent::DRAIN } else { intent::DRAIN_SERVICES };
     let Some(margin) = margin::ask(client, intent, true).map_err(failed(CHECKING))? else {
-        return Err(Failure::Message("-safe needs an agent of 0.6 or later. Nothing was changed.".into()));
+        return Err(Failure::Message(
+            "-safe needs a Villein agent, and this one is Serf. Nothing was changed.".into(),
+        ));
     };
     let checked = evaluate(client, &margin, targets);
     if checked.is_err() {

@@ -18,7 +18,7 @@ use villein_store::internal::{Salvage, Unreadable, salvage};
 
 use super::{call, check, read_source, refused, transaction};
 use crate::args::KvArgs;
-use crate::commands::{Outcome, connect, for_stderr, warn};
+use crate::commands::{Outcome, connect_for_keys, for_stderr, warn};
 
 /// Bytes of a file: a full store in base64, with room to spare.
 const FILE: usize = 2 * limits::BYTES;
@@ -93,14 +93,14 @@ pub(super) fn export_log(path: &[u8], prefix: &[u8], out: &mut impl Write) -> Ou
 pub(super) fn import(source: &[u8], args: &KvArgs, out: &mut impl Write) -> Outcome {
     let ops = parse(&read_source(source, FILE + 1)?)
         .map_err(|why| refused(&format!("nothing was imported: {why}")))?;
-    let (mut client, total) = (connect(&args.rpc)?, ops.len());
+    let (mut client, total) = (connect_for_keys(&args.rpc)?, ops.len());
     let mode = if args.force { mode::FORCE } else { mode::IMPORT };
     let batches: Vec<KvRequest> = batches(ops).map(|ops| transaction(ops, mode)).collect();
 
     let mut plain = Vec::new();
     for batch in &batches {
         let reply = check(&mut client, batch.clone()).inspect_err(|_| warn("Nothing was imported."))?;
-        plain.extend(reply.unwrap_or_default().entries.into_iter().map(|entry| entry.key));
+        plain.extend(reply.entries.into_iter().map(|entry| entry.key));
     }
     if !plain.is_empty() {
         // Another member may have planted one of them before the export.

@@ -11,7 +11,7 @@ use villein_rpc::{Client, RpcError, Text};
 
 use super::{call, check, checked, refused, send, transaction};
 use crate::args::KvArgs;
-use crate::commands::{Failure, Outcome, connect, for_stderr, warn};
+use crate::commands::{Failure, Outcome, connect_for_keys, for_stderr, warn};
 
 /// Attempts for a key that others change at the same time.
 const ATTEMPTS: usize = 20;
@@ -24,10 +24,9 @@ enum Conversion {
 }
 
 pub(super) fn run(prefix: &Text, args: &KvArgs, out: &mut impl Write) -> Outcome {
-    let client = &mut connect(&args.rpc)?;
+    let client = &mut connect_for_keys(&args.rpc)?;
     let probe = KvOp { verb: "set".into(), key: prefix.clone(), ..KvOp::default() };
-    let plan = check(client, transaction(vec![probe], mode::ENCRYPT))?
-        .ok_or_else(|| refused("the agent is older than Villein 0.8: upgrade and restart it"))?;
+    let plan = check(client, transaction(vec![probe], mode::ENCRYPT))?;
     let id = plan.entries.first().map(|entry| escape::line(&entry.value)).unwrap_or_default();
 
     let keys =

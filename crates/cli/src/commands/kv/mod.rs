@@ -19,8 +19,9 @@ use villein_rpc::kv::{self, KvEntry, KvOp, KvReply, KvRequest, code, mode};
 use villein_rpc::system::os_words;
 use villein_rpc::{Client, RpcError, Text};
 
-use super::enrollment::failure;
-use super::{Failure, Format, Outcome, connect, connect_quietly, for_stderr, output_format, warn};
+use super::{
+    Failure, Format, Outcome, connect_for_keys, connect_quietly, failed, for_stderr, output_format, warn,
+};
 use crate::args::KvArgs;
 
 /// Exit status if there is no such key, or `-cas` does not match.
@@ -120,7 +121,7 @@ fn spelling(args: &KvArgs, words: &[&[u8]]) -> Result<Text, Failure> {
     for name in names.iter().filter(|_| names.len() > 1) {
         let (action, key) = (if is_tree { "list" } else { "get" }.into(), Text::from(*name));
         let request = KvRequest { action, key: key.clone(), is_stale: args.stale, ..KvRequest::default() };
-        match send(&mut connect(&args.rpc)?, request) {
+        match send(&mut connect_for_keys(&args.rpc)?, request) {
             Ok(reply) if !reply.entries.is_empty() => return Ok(key),
             Ok(reply) if reply.code == code::UNAVAILABLE => return Err(refused(&reply.why.to_string())),
             // A token need not cover every spelling.
@@ -153,17 +154,14 @@ fn transaction(ops: Vec<KvOp>, mode: &str) -> KvRequest {
     KvRequest { action: "txn".into(), ops, mode: mode.into(), ..KvRequest::default() }
 }
 
-/// Asks the agent how it would treat a transaction. `None` if its release has no encrypted prefixes.
-fn check(client: &mut Client, request: KvRequest) -> Result<Option<KvReply>, Failure> {
-    match send(client, KvRequest { action: "check".into(), ..request }) {
-        Err(RpcError::Refused(why)) if why == "unknown action or verb" => Ok(None),
-        reply => checked(reply).map(Some),
-    }
+/// Asks the agent how it would treat a transaction.
+fn check(client: &mut Client, request: KvRequest) -> Result<KvReply, Failure> {
+    call(client, KvRequest { action: "check".into(), ..request })
 }
 
 /// Prints what is there, and then each change. It outlasts a lost quorum and a restart of the agent.
 fn watch(args: &KvArgs, mut request: KvRequest, is_json: bool, out: &mut impl Write) -> Outcome {
-    let (mut client, mut known, mut has_warned) = (connect(&args.rpc)?, BTreeMap::new(), false);
+    let (mut client, mut known, mut has_warned) = (connect_for_keys(&args.rpc)?, BTreeMap::new(), false);
     request.wait = WAIT.as_nanos() as u64;
     loop {
         let reply = send(&mut client, request.clone());
@@ -207,7 +205,7 @@ fn watch(args: &KvArgs, mut request: KvRequest, is_json: bool, out: &mut impl Wr
 }
 
 fn ask(args: &KvArgs, request: KvRequest) -> Result<KvReply, Failure> {
-    call(&mut connect(&args.rpc)?, request)
+    call(&mut connect_for_keys(&args.rpc)?, request)
 }
 
 pub(super) fn call(client: &mut Client, request: KvRequest) -> Result<KvReply, Failure> {
@@ -220,7 +218,7 @@ fn send(client: &mut Client, request: KvRequest) -> Result<KvReply, RpcError> {
 }
 
 fn checked(reply: Result<KvReply, RpcError>) -> Result<KvReply, Failure> {
-    match reply.map_err(|error| failure("Error using the store", error)) {
+    match reply.map_err(failed("Error using the store")) {
         Ok(reply) if reply.code == code::CONFLICT => {
             Err(no_match(&format!("Nothing has changed: {}", reply.why)))
         }

@@ -11,8 +11,8 @@ use villein_rpc::Client;
 #[derive(Debug)]
 pub(super) enum GuardEvent {
     Input(Input),
-    /// There is a connection to an agent again. The flag says whether that knows `guard-status`.
-    Connected(Box<Client>, bool),
+    /// There is a connection to an agent again.
+    Connected(Box<Client>),
     /// The probe with this number has ended.
     Probed(u64, villein_host::internal::Probed),
     /// The guard has locked its state file, which shows others that it is alive.

@@ -99,8 +99,6 @@ struct Guard {
     shared_lease: SharedLease,
     /// Number of the last probe, and whether its result is awaited.
     probe: (u64, bool),
-    /// Whether the agent knows `guard-status`. The one that has started this guard does.
-    takes_status: bool,
     children: Children,
     signals: Signals,
     timer: OwnedFd,
@@ -172,7 +170,6 @@ impl Guard {
             network,
             shared_lease: SharedLease::create().map_err(describe)?,
             probe: (0, false),
-            takes_status: true,
             place: Place { boot: villein_host::internal::os::process::boot().unwrap_or_default(), now: 0 },
             spec,
             command: words[1..].to_vec(),
@@ -234,7 +231,7 @@ impl Guard {
             match event {
                 GuardEvent::Input(input) => self.drive(input),
                 GuardEvent::Kept => self.is_kept = true,
-                GuardEvent::Connected(client, takes_status) => self.take_up(*client, takes_status),
+                GuardEvent::Connected(client) => self.take_up(*client),
                 GuardEvent::Probed(number, Probed { result, certificate })
                     if self.probe == (number, true) =>
                 {
@@ -305,19 +302,19 @@ impl Guard {
             return;
         }
         let Ok(sender) = self.sender.try_clone() else { return };
-        let (rpc, has_status) = (self.rpc.clone(), self.machine.has_status());
+        let rpc = self.rpc.clone();
         let token = TokenFile::of(&self.spec);
         let seek = move || loop {
-            if let Some((client, takes_status)) = link::reconnect(&rpc, &token, has_status) {
-                return sender.send(GuardEvent::Connected(Box::new(client), takes_status));
+            if let Some(client) = link::reconnect(&rpc, &token) {
+                return sender.send(GuardEvent::Connected(Box::new(client)));
             }
             thread::park_timeout(SEEK_AGAIN);
         };
         self.is_seeking = thread::Builder::new().name("agent".to_owned()).spawn(seek).is_ok();
     }
 
-    fn take_up(&mut self, client: Client, takes_status: bool) {
-        (self.is_seeking, self.takes_status) = (false, takes_status);
+    fn take_up(&mut self, client: Client) {
+        self.is_seeking = false;
         if let Ok(link) = Link::new(client) {
             self.link = Some(link);
             self.drive(Input::Connected);
@@ -350,11 +347,10 @@ impl Guard {
             match action {
                 GuardAction::Basic(action) => self.perform(action),
                 GuardAction::Kernel(request) => self.network.perform(request, self.machine.addresses()),
-                GuardAction::Status(status) if self.takes_status => {
+                GuardAction::Status(status) => {
                     let name = self.name.clone();
                     self.send_to_agent(|conversation| conversation.report(name, &status));
                 }
-                GuardAction::Status(_) => {}
             }
         }
     }

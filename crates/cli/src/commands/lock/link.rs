@@ -5,8 +5,7 @@ use std::net::TcpStream;
 use std::os::fd::{AsFd, BorrowedFd};
 
 use villein_agent::internal::features::duties::guard::{Conversation, GuardInput, Place};
-use villein_rpc::duties::GuardReport;
-use villein_rpc::{Client, Request, RpcError};
+use villein_rpc::Client;
 
 use super::token_file::TokenFile;
 use crate::args::RpcArgs;
@@ -69,21 +68,11 @@ impl AsFd for Link {
     }
 }
 
-/// Connects to the next agent, which blocks. If the guard `has_status`, it also finds out whether that agent takes one.
-pub(super) fn reconnect(rpc: &RpcArgs, token: &TokenFile, has_status: bool) -> Option<(Client, bool)> {
+/// Connects to the next agent, which blocks.
+pub(super) fn reconnect(rpc: &RpcArgs, token: &TokenFile) -> Option<Client> {
     let current = token.read().map(|token| RpcArgs { rpc_auth: Some(token.into()), ..rpc.clone() });
     // The file is outdated if the agent could not write it.
-    let connect = || current.iter().chain([rpc]).find_map(connect_quietly);
-    let mut client = connect()?;
-    if !has_status {
-        return Some((client, false));
-    }
-    match client.perform(&Request::GuardReport(GuardReport::default())) {
-        Ok(()) => Some((client, true)),
-        // After a rollback, the agent refuses it and closes the connection.
-        Err(RpcError::Refused(_)) => Some((connect()?, false)),
-        Err(_) => None,
-    }
+    current.iter().chain([rpc]).find_map(connect_quietly)
 }
 
 fn lost(why: &str) -> String {

@@ -38,8 +38,7 @@ impl Screen {
         Screen { terminal, is_classic: is_classic || is_detailed || Terminal::is_dumb(), is_detailed }
     }
 
-    /// Fetches when members failed or left, if that is shown. Uses a separate connection, because an older agent closes
-    /// it.
+    /// Fetches when members failed or left, if that is shown. Uses a separate connection, because Serf closes it.
     pub(super) fn gone(self, members: &[Member], rpc: &RpcArgs) -> Gone {
         let is_wanted = !self.is_classic && members.iter().any(|member| member.status != "alive");
         let client = is_wanted.then(|| connect_quietly_with(rpc, OwnerCheck::Never)).flatten();

@@ -7,10 +7,10 @@ use villein_agent::internal::model::status_items::title;
 use villein_rpc::Text;
 use villein_rpc::response::{HostHealth, SiteStatus, Status, StatusItem, StatusList, site_health};
 
-/// The list of all sites. An agent before 0.9 sends only a list of the sites that answer.
+/// The list of all sites, if there are any.
 pub(super) fn list(status: &Status) -> Option<StatusList> {
     if status.sites.is_empty() {
-        return status.lists.iter().find(|list| list.title == title::SITES).cloned();
+        return None;
     }
     let item = |site: &SiteStatus| StatusItem { name: site.name.clone(), text: describe(site).into(), at: 0 };
     Some(StatusList { title: title::SITES.into(), items: status.sites.iter().map(item).collect() })

@@ -17,13 +17,12 @@ use std::time::{Duration, Instant};
 use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::internal::render;
 use villein_agent::internal::text::escape;
-use villein_rpc::release::is_at_least;
 use villein_rpc::voters::{ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, intent};
 use villein_rpc::{Client, Request, RpcError, Text};
 
 use super::{
-    Failure, Format, Outcome, connect, connect_without_secrets, enrollment, margin, output_format, succeed,
-    token, warn,
+    Failure, Format, Outcome, connect, connect_without_secrets, enrollment, failed, margin, output_format,
+    succeed, token, warn,
 };
 use crate::args::{InitArgs, VotersArgs};
 
@@ -144,20 +143,13 @@ fn reset_consequences(client: &mut Client) -> String {
 
 fn recover(client: &mut Client, args: &VotersArgs) -> Outcome {
     const FAILED: &str = "Error recovering the quorum";
-    let failure = |error| enrollment::failure(FAILED, error);
-    // An earlier agent would ignore the source, and choose another log.
-    if args.from.is_some() && !is_at_least(&client.stats().map_err(failure)?, [0, 7]) {
-        let why = format!("{FAILED}: -from needs an agent of Villein 0.7 or later: upgrade and restart it");
-        return Err(why.into_bytes().into());
-    }
-
     let source = args.from.clone().unwrap_or_default();
     let request = ChangeVoters { action: "recover".into(), source, ..ChangeVoters::default() };
-    let plan = client.change_voters(request.clone()).map_err(failure)?;
+    let plan = client.change_voters(request.clone()).map_err(failed(FAILED))?;
     confirm(&listing::recovery(&plan), "Recover the quorum?", args.yes)?;
 
     let confirmed = ChangeVoters { names: plan.lost, is_confirmed: true, ..request };
-    if client.change_voters(confirmed).map_err(failure)?.is_done {
+    if client.change_voters(confirmed).map_err(failed(FAILED))?.is_done {
         return Ok(());
     }
     Err(format!(
@@ -220,7 +212,7 @@ fn fetch(client: &mut Client) -> Result<Voters, Failure> {
             Err(RpcError::Refused(why)) if why == VOTERS_UNKNOWN && began.elapsed() < POLL * 25 => {
                 thread::sleep(POLL);
             }
-            result => return result.map_err(|error| enrollment::failure("Error querying the agent", error)),
+            result => return result.map_err(failed("Error querying the agent")),
         }
     }
 }
@@ -228,5 +220,5 @@ fn fetch(client: &mut Client) -> Result<Voters, Failure> {
 fn change(client: &mut Client, action: &str, names: Vec<Text>, what: &str) -> Result<VotersChanged, Failure> {
     client
         .change_voters(ChangeVoters { action: action.into(), names, ..ChangeVoters::default() })
-        .map_err(|error| enrollment::failure(what, error))
+        .map_err(failed(what))
 }

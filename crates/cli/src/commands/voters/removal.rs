@@ -3,19 +3,20 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_rpc::release::is_at_least;
 use villein_rpc::voters::{VoterInfo, Voters};
 use villein_rpc::{Client, Text};
 
 use super::{PATIENCE, POLL, fetch, listing};
-use crate::commands::warn;
+use crate::commands::{is_current, warn};
 
 /// Time in which an election ends, and in which the leader has acted on a removal.
 const REACTION: Duration = Duration::from_secs(8);
 
-/// The voters; `None` if the cluster does not manage them, or its agent would not reduce their number.
+/// The voters; `None` if the cluster does not manage them, or the agent is not current.
 pub(in crate::commands) fn managed(client: &mut Client) -> Option<Voters> {
-    client.stats().ok().filter(|stats| is_at_least(stats, [0, 6]))?;
+    if !is_current(client).ok()? {
+        return None;
+    }
     fetch(client).ok().filter(|voters| !voters.store.is_empty())
 }
 

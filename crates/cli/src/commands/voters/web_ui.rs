@@ -4,7 +4,7 @@ use villein_agent::internal::text::escape;
 use villein_rpc::config::Configuration;
 use villein_rpc::{Client, Request};
 
-/// The URLs for a browser on the agent's host. An agent before 0.7 gives none and hangs up, so this consumes the connection.
+/// The URLs for a browser on the agent's host.
 pub(super) fn urls(mut client: Client) -> Vec<String> {
     let config: Configuration = client.call(&Request::Config).unwrap_or_default();
     let with_tls = texts(&config, b"tls[", b"].address");

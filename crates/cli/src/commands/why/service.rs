@@ -1,6 +1,6 @@
 //! Explains a service for `why`, `doctor` and `status`: the instances that get no traffic, the problems, and the recent changes.
 //!
-//! It sends only requests that earlier releases know. Invariant: the length of the text does not grow with the service.
+//! Invariant: the length of the text does not grow with the service.
 
 use serde_json::{Value, json};
 use villein_agent::internal::model::drain::DrainReason;
@@ -17,7 +17,7 @@ use villein_sorted::internal::{SortedMap, SortedSet};
 
 use super::{sections, trace_json};
 use crate::commands::catalog::Catalog;
-use crate::commands::{members, services, status, warn};
+use crate::commands::{members, services, warn};
 use crate::terminal::Terminal;
 
 /// Hosts that are asked for the results of their checks. Each one costs a request.
@@ -32,8 +32,7 @@ pub(in crate::commands) struct Explanation {
     name: Text,
     instances: Vec<Row>,
     problems: Vec<StatusFault>,
-    /// `None` if the agent runs a release that does not list them.
-    changes: Option<Vec<Trace>>,
+    changes: Vec<Trace>,
     /// Whether the agent is partitioned, or has not joined yet.
     is_stale: bool,
     is_job: bool,
@@ -63,11 +62,7 @@ impl Explanation {
         let all: Vec<Instance<'_>> =
             hosts.flat_map(|host| host.all_instances()).filter(|one| one.service().is(name)).collect();
 
-        // The oldest agents close the connection at `status`, and the caller still needs it for an unknown name.
-        if all.is_empty() && !account.is_service && !catalog.stats.contains_key(&b"catalog"[..]) {
-            return Ok(None);
-        }
-        let cluster = status::fetch(client, Text::default())?;
+        let cluster = client.status(Text::default())?;
         let mut problems = service_problems(name, &all, &cluster.faults);
         if all.is_empty() && !account.is_service && problems.is_empty() {
             return Ok(None);
@@ -95,12 +90,11 @@ impl Explanation {
         if is_job {
             problems.truncate(of_cluster);
         }
-        let changes = (account.is_service || all.is_empty()).then(|| account.service_changes.clone());
         Ok(Some(Explanation {
             name: name.clone(),
             instances,
             problems,
-            changes,
+            changes: account.service_changes.clone(),
             is_stale: !catalog.incomplete.is_empty(),
             is_job,
         }))
@@ -121,7 +115,7 @@ impl Explanation {
 
     /// Oldest first.
     pub(in crate::commands) fn changes(&self) -> &[Trace] {
-        self.changes.as_deref().unwrap_or_default()
+        &self.changes
     }
 
     /// Its state as a sentence, which is not escaped.
@@ -162,12 +156,10 @@ impl Explanation {
         if !self.problems.is_empty() {
             sections.push(sections::problems(&self.problems, terminal));
         }
-        sections.push(match self.changes.as_deref() {
-            None => {
-                "This agent runs an older release. Run 'villein status HOST' for recent changes.\n".to_owned()
-            }
-            Some([]) => "This agent has recorded no change of its instances.\n".to_owned(),
-            Some(all) => sections::changes(all),
+        sections.push(if self.changes.is_empty() {
+            "This agent has recorded no change of its instances.\n".to_owned()
+        } else {
+            sections::changes(&self.changes)
         });
         sections.join("\n")
     }
@@ -223,7 +215,7 @@ fn ask_unexplained_hosts(
     let hosts: SortedSet<&Text> = unexplained.map(|one| &one.host().name).collect();
 
     // A host may have been removed meanwhile, and the rest of the answer is still useful.
-    let report = |host: &Text| Some((host.clone(), status::fetch(client, host.clone()).ok()?));
+    let report = |host: &Text| Some((host.clone(), client.status(host.clone()).ok()?));
     hosts.into_iter().take(HOSTS_ASKED).filter_map(report).collect()
 }
 
@@ -294,7 +286,7 @@ mod tests {
             name: "web".into(),
             instances: (0..1000).map(row).collect(),
             problems: vec![StatusFault { code: "instance-failing".into(), ..StatusFault::default() }; 900],
-            changes: Some((0..100).map(change).collect()),
+            changes: (0..100).map(change).collect(),
             ..Explanation::default()
         };
 

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 use villein_rpc::request::{Lock, Stop};
 use villein_rpc::response::{Held, LeaseRecord, Parting, Voter};
-use villein_rpc::{Decoder, Record, Request, ResponseHeader};
+use villein_rpc::{Decoder, Record, Reply, Request, ResponseHeader};
 
 /// How the agent grants leases.
 #[derive(Clone, Copy, Debug)]
@@ -238,6 +238,13 @@ fn serve(mut socket: TcpStream, shared: &Arc<(Mutex<State>, Condvar)>, voter: &s
                 {
                     state.client = None;
                     state.returned += 1;
+                }
+                Request::Stats => {
+                    let version = concat!("villein ", env!("CARGO_PKG_VERSION"));
+                    let stats = [("runtime".into(), [("version".into(), version.into())].into())];
+                    let mut body = Vec::new();
+                    Reply::Stats(stats.into()).encode(&mut body);
+                    let _ = socket.write_all(&body);
                 }
                 Request::Auth(auth) => state.token = auth.auth_key.to_vec(),
                 _ => {}

@@ -174,10 +174,7 @@ impl Fleet<'_> {
             let answer = match step {
                 drain::Step::Change(request) => self.call(host, &request).map(|_| Answer::Done)?,
                 drain::Step::Await(barrier) => {
-                    Answer::Blockers(decode(&self.call(host, &Request::AwaitDrain(barrier.into()))?))
-                }
-                drain::Step::List(filter) => {
-                    Answer::Members(decode(&self.call(host, &Request::MembersFiltered(filter))?))
+                    Answer::Blockers(decode(&self.call(host, &Request::AwaitDrain(barrier))?))
                 }
                 drain::Step::End(_) => return Ok(named),
             };

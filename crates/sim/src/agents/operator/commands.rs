@@ -142,8 +142,7 @@ impl Operator<'_> {
         loop {
             let request = |(host, (_, step)): (&HostId, &(DrainClient, Step))| match step {
                 Step::Change(request) => Some((*host, request.clone())),
-                Step::Await(barrier) => Some((*host, Request::AwaitDrain(barrier.clone().into()))),
-                Step::List(filter) => Some((*host, Request::MembersFiltered(filter.clone()))),
+                Step::Await(barrier) => Some((*host, Request::AwaitDrain(barrier.clone()))),
                 Step::End(_) => None,
             };
             let requests: Vec<_> = hosts.iter().zip(&runs).filter_map(request).collect();
@@ -155,7 +154,6 @@ impl Operator<'_> {
                 *step = client.handle(match (&*step, reply) {
                     (_, Err(why)) => Answer::Refused(why),
                     (Step::Await(_), Ok(body)) => Answer::Blockers(decode(&body)),
-                    (Step::List(_), Ok(body)) => Answer::Members(decode(&body)),
                     _ => Answer::Done,
                 });
             }

@@ -332,10 +332,7 @@ impl SiteWorld<'_> {
         let is_first = matches!(step, Step::Change(_));
         let (request, answer): (Request, fn(&[u8]) -> Answer) = match step {
             Step::Change(request) => (request, |_| Answer::Done),
-            Step::Await(barrier) => {
-                (Request::AwaitDrain(barrier.into()), |body| Answer::Blockers(decode(body)))
-            }
-            Step::List(filter) => (Request::MembersFiltered(filter), |body| Answer::Members(decode(body))),
+            Step::Await(barrier) => (Request::AwaitDrain(barrier), |body| Answer::Blockers(decode(body))),
             Step::End(outcome) => return self.finish(conn, Some(&outcome)),
         };
         let mut client = self.env.clients.remove(&conn).expect("it waits");
@@ -363,7 +360,7 @@ impl SiteWorld<'_> {
                 "confirmed with a note"
             }
             Some(Outcome::Confirmed { .. }) => "confirmed",
-            Some(Outcome::Unconfirmed(_) | Outcome::Unasked) => "in force, but not confirmed",
+            Some(Outcome::Unconfirmed(_)) => "in force, but not confirmed",
             Some(Outcome::Refused(_)) => "refused",
             None => "disconnected",
         };

@@ -65,7 +65,7 @@ impl Conversation {
         bytes
     }
 
-    /// Reports the status of a duty's guard, and subscribes to orders. Agents before release 0.5 close the connection.
+    /// Reports the status of a duty's guard, and subscribes to orders.
     pub fn report(&mut self, name: Text, status: &GuardStatus) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.session.ask(&status.request(name), &mut bytes);

@@ -145,11 +145,6 @@ impl GuardMachine {
         }
     }
 
-    /// Whether it emits [`GuardAction::Status`].
-    pub fn has_status(&self) -> bool {
-        self.work.is_some()
-    }
-
     fn status(&self) -> Option<GuardStatus> {
         let state = &self.state;
         if state.phase.has_exited() {
