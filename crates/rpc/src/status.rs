@@ -135,6 +135,25 @@ records! {
     }
 }
 
+impl Status {
+    /// A status without a time. Lists without items are left out.
+    pub fn new<'a>(
+        verdict: &str,
+        headline: &str,
+        faults: Vec<StatusFault>,
+        lists: impl IntoIterator<Item = (&'a str, Vec<StatusItem>)>,
+    ) -> Status {
+        let lists = lists.into_iter().filter(|(_, items)| !items.is_empty());
+        Status {
+            verdict: verdict.into(),
+            headline: headline.into(),
+            faults,
+            lists: lists.map(|(title, items)| StatusList { title: title.into(), items }).collect(),
+            ..Status::default()
+        }
+    }
+}
+
 impl StatusFault {
     /// The index of its cause among all problems of its status.
     pub fn cause_in(&self, all: &[StatusFault]) -> Option<usize> {

@@ -8,7 +8,7 @@ mod duty;
 use villein_agent::internal::model::status_items::title;
 use villein_agent::internal::ops::status::count_problems;
 use villein_agent::internal::text::escape;
-use villein_rpc::response::{Finding, Status, StatusFault, StatusItem, StatusList, Trace, verdict};
+use villein_rpc::response::{Finding, Status, StatusFault, StatusItem, Trace, verdict};
 use villein_rpc::{Client, RpcError, Text};
 use villein_sorted::internal::StableSort;
 
@@ -103,15 +103,10 @@ impl Subject {
             ("Instances", service.map(Explanation::instance_items).unwrap_or_default()),
             (title::CHANGES, self.changes()),
         ];
-        let lists = lists.into_iter().filter(|(_, items)| !items.is_empty());
         Status {
-            verdict: verdict.into(),
-            headline: headline.into(),
-            faults,
-            lists: lists.map(|(title, items)| StatusList { title: title.into(), items }).collect(),
             time: self.cluster.time,
             offset: self.cluster.offset,
-            ..Status::default()
+            ..Status::new(verdict, &headline, faults, lists)
         }
     }
 

@@ -26,7 +26,7 @@ use villein_core::internal::{MemberHead, is_bare};
 use villein_core::member::{Member, Status as State};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_rpc::response::{Status, StatusFault, StatusItem, StatusList, verdict};
+use villein_rpc::response::{Status, StatusFault, StatusItem, verdict};
 use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
 /// Changes that `Last` names.
@@ -169,15 +169,10 @@ pub(super) fn status<'a>(
     lists: impl IntoIterator<Item = (&'a str, Vec<StatusItem>)>,
     cx: &Cx<'_>,
 ) -> Status {
-    let lists = lists.into_iter().filter(|(_, items)| !items.is_empty());
     Status {
-        verdict: verdict.into(),
-        headline: headline.into(),
-        faults,
-        lists: lists.map(|(title, items)| StatusList { title: title.into(), items }).collect(),
         time: cx.clock.unix_seconds,
         offset: cx.clock.offset_seconds,
-        ..Status::default()
+        ..Status::new(verdict, headline, faults, lists)
     }
 }
 
