@@ -20,8 +20,6 @@ pub struct Preview {
     pub missing: Vec<String>,
     /// The services that it then offers.
     pub services: Vec<String>,
-    /// The ID of each instance.
-    pub ids: Vec<String>,
     /// What Traefik makes of each.
     pub routes: Vec<Objects>,
     /// Why it cannot be announced even then, with the remedy.
@@ -54,7 +52,6 @@ pub fn preview(container: &Value, image: &Value, own: IpAddr) -> Preview {
                 Ok(Plan { requests, lints, .. }) => Preview {
                     missing,
                     services: requests.iter().map(|one| one.name.to_string()).collect(),
-                    ids: requests.iter().map(|one| one.id.to_string()).collect(),
                     routes: requests.iter().map(|one| Objects::new(&one.name, &one.tags)).collect(),
                     obstacle: None,
                     lints: lints.iter().chain(&labels.unused()).map(sentence).collect(),
