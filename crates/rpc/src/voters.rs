@@ -3,7 +3,7 @@
 use crate::table::records;
 use crate::text::Text;
 
-/// Refusal of an agent that has no voters. Released clients compare the text.
+/// Refusal of an agent that has no voters. Clients compare the text.
 pub const NO_VOTERS: &str =
     "no voters are configured: set lease_voters to the names of 1, 3, 5 or 7 hosts, on all hosts";
 

@@ -9,7 +9,7 @@ use villein_rpc::kv::{KvEntry, KvOp, KvReply, KvRequest, code};
 
 /// Access to the cluster's keys. Reads and writes are linearizable, and fail with [`Error::NotReady`] after 6 s without a quorum.
 ///
-/// A key has up to 4 KiB, or 512 bytes while a voter runs release 0.5. A value has up to 512 KiB.
+/// A key has up to 4 KiB. The first one above 512 bytes needs all voters to be up. A value has up to 512 KiB.
 ///
 /// ```no_run
 /// # async fn example(cluster: villein::Cluster) -> Result<(), villein::Error> {

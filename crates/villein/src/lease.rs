@@ -94,7 +94,7 @@ impl LeaseRequest {
 ///
 /// No two members hold it at once, provided that each stops its work in time: after [`must_stop`](Lease::must_stop), and within
 /// [`remaining`](Lease::remaining). A process that is paused cannot do that, so have your storage check the
-/// [`token`](Lease::token). Its lease is no longer renewed, unless the host's agent is of release 0.4.
+/// [`token`](Lease::token). Its lease is no longer renewed.
 ///
 /// # Limits
 ///

@@ -59,12 +59,6 @@ pub(super) fn text(all: &Voters) -> String {
             names(&all.pinned)
         ));
     }
-    if all.log_version > 1 {
-        lines.push(format!(
-            "The store's log has version {}, so its voters cannot be rolled back to Villein 0.5.",
-            all.log_version
-        ));
-    }
     lines.join("\n") + "\n"
 }
 
