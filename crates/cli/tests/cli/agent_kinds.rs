@@ -54,7 +54,7 @@ fn own_commands_refuse_an_old_agent_and_name_the_remedy() {
         "drain",
         "duties",
         "kv get a",
-        "lock a true",
+        "lock a -- true",
         "reload",
         "services",
         "status",
