@@ -3,10 +3,8 @@
 //! The paths are those of the source tree.
 
 pub mod agent {
-    pub use crate::agent::begin;
     pub use crate::agent::catalog::CATALOG_MARK;
     pub use crate::agent::claim::{copied_files, store_log};
-    pub use crate::agent::new_extended;
     pub use crate::agent::{has_lease, has_stale_services, knows_instances, lists};
     pub use crate::features::cluster::EXIT_RESTART;
 }
@@ -182,19 +180,22 @@ pub mod features {
 pub mod io {
     pub use crate::io::conn::CATALOG_PEER;
     pub use crate::io::http_response::ResponseReader;
-    pub use crate::io::inner::{Action, Input, Overwrite, SyncTarget, Tail};
     pub use crate::io::mounts::{CopyState, FoundMounts, MountGap, MountedCopy};
-    pub use crate::io::outbox::all_actions;
     pub use crate::io::ownership::Ownership;
     pub use crate::io::preflight::{
         AddressObstacle, Preflight, PreflightRequest, Review, ReviewRequest, SettingError,
     };
     pub use crate::io::probe::{Aliases, GrpcCall, UrlProbe, is_link_local};
-    pub use crate::io::secret_files::{ExposedFiles, InspectedFiles, SecretFiles};
+    pub use crate::io::secret_files::{InspectedFiles, SecretFiles};
     pub use crate::io::tls::{TlsFiles, TlsOutcome, Validity};
+    pub use crate::io::{Action, Input, Overwrite, SyncTarget, Tail};
 }
 
 pub mod model {
+    pub mod domain {
+        pub use crate::model::domain::Domain;
+    }
+
     pub mod marker {
         pub use crate::model::marker::verify_round_trip;
     }
@@ -301,10 +302,6 @@ pub mod ops {
     pub mod status {
         pub use crate::ops::status::*;
     }
-}
-
-pub mod recording {
-    pub use crate::recording::stored::*;
 }
 
 pub mod render {

@@ -21,7 +21,6 @@
 mod agent;
 mod api;
 mod client;
-mod compat;
 pub mod config;
 mod cx;
 mod features;
@@ -40,6 +39,5 @@ mod text;
 
 pub use agent::Agent;
 pub use agent::observer::Heard;
-pub use compat::paths::*;
 pub use features::cluster::EXIT_MISCONFIGURED;
 pub use recording::replay;

@@ -673,8 +673,6 @@ pub const EXAM_MEMORY: Duration = Duration::from_secs(10);
 
 /// Time that a nearby member has to answer in a fan-out. A call to a host that is gone would take longer to fail.
 pub const FAN_OUT_TIME: Duration = Duration::from_secs(2);
-#[doc(hidden)] // Their names in release 0.2.0.
-pub use self::{FAN_OUT_TIME as LISTING, FAN_OUT_TIME as WHY_TIME, FAN_OUTS as LISTINGS};
 
 /// Round trips that a distant member has for its answer, beside half of [`FAN_OUT_TIME`]. A call needs three, and a long
 /// answer one more.
@@ -785,11 +783,3 @@ pub const WHY_SAME: Duration = Duration::from_secs(10);
 
 /// Commands of `exec` that wait for the end of a restart. Each may hold 1 MiB of input.
 pub const EXEC_POSTPONED: usize = 256;
-
-#[doc(hidden)] // Their names in release 0.3.0.
-pub use self::{
-    DRAIN_CALLS as HEED_CALLS, DRAIN_LAG as HEED_LAG, DRAIN_NAMED as HEED_NAMED, DRAIN_RETRY as HEED_RETRY,
-    DRAIN_UNCONFIRMED as HEED_MUTE, FAN_OUT_CALLS as SURVEY_CALLS, FAN_OUT_TIME as SURVEY_TIME,
-    FAN_OUTS as SURVEYS, HEALTH_PUBLISH_RETRY as WORK_RETRY, PROBLEM_NAMES as FINDING_NAMES,
-    PROBLEM_TEXT as FINDING_TEXT, REPORT_PROBLEMS as REPORT_FINDINGS,
-};

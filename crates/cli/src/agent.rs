@@ -8,26 +8,20 @@ mod runtime;
 
 use crate::flags::AgentArgs;
 use villein_agent::internal::agent::EXIT_RESTART;
-use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::setup::RawSources;
 use villein_agent::internal::model::join_token::JoinToken;
 use villein_host::internal::os_words;
-use villein_host::internal::start::{restart, start_agent};
-use villein_host::start::Console;
+use villein_host::internal::start::restart;
+use villein_host::start::{Console, start};
 
-/// Runs an agent with these arguments. `flags` has the values of all flags that are settings. Returns the exit status.
-pub(crate) fn run(args: &AgentArgs, flags: &RawConfig) -> u8 {
+/// Runs an agent with these arguments. Returns the exit status.
+pub(crate) fn run(args: &AgentArgs) -> u8 {
     villein_host::internal::os::priority::raise();
     let mut console = Console::of(&args.flags);
     let started = args
         .sources()
-        .map(|sources| RawSources {
-            paths: sources.paths,
-            flags: flags.clone(),
-            is_binary: true,
-            ..RawSources::default()
-        })
-        .and_then(|sources| start_agent(sources, &mut console, runtime::choose));
+        .map(|sources| RawSources { is_binary: true, ..sources })
+        .and_then(|sources| start(sources, &mut console, runtime::choose));
     match started {
         Ok((event_loop, boot)) => {
             let (verb, error) = match event_loop.run(boot) {
@@ -41,7 +35,7 @@ pub(crate) fn run(args: &AgentArgs, flags: &RawConfig) -> u8 {
         Err(message) => {
             let message = JoinToken::hide_in_message(&message);
             console.say(&message);
-            refusal::status(args, flags, &message)
+            refusal::status(args, &message)
         }
     }
 }

@@ -8,7 +8,6 @@ use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::model::join_token::JoinToken;
 use villein_agent::internal::model::problem;
 use villein_agent::internal::model::service::ServiceName;
@@ -304,7 +303,7 @@ impl Shell {
     fn execute(&self, command: &str, words: &[OsString]) -> io::Result<u8> {
         let mut out = io::stdout();
         match parse(command, words, self.persona()) {
-            Ok((invocation, agent_flags, warnings)) => {
+            Ok((invocation, warnings)) => {
                 for text in &warnings {
                     warn(text);
                 }
@@ -312,12 +311,7 @@ impl Shell {
                 let names_format = |word: &OsString| {
                     goflags::parts(word.as_bytes()).is_some_and(|(name, _)| name == b"format")
                 };
-                match self.perform(
-                    invocation,
-                    &agent_flags,
-                    self.is_serf() || words.iter().any(names_format),
-                    &mut out,
-                ) {
+                match self.perform(invocation, self.is_serf() || words.iter().any(names_format), &mut out) {
                     Ok(status) => Ok(status),
                     Err(Failure::Status(status)) => Ok(status),
                     Err(failure) => self.fail(command, words, failure, &mut out).map(|()| 1),
@@ -350,7 +344,6 @@ impl Shell {
     fn perform(
         &self,
         invocation: AnyInvocation,
-        agent_flags: &RawConfig,
         is_classic: bool,
         out: &mut impl Write,
     ) -> Result<u8, Failure> {
@@ -375,7 +368,7 @@ impl Shell {
             }
         };
         match invocation {
-            Invocation::Agent(flags) => return Ok(agent::run(&flags, agent_flags)),
+            Invocation::Agent(flags) => return Ok(agent::run(&flags)),
             Invocation::Doctor(args) => commands::doctor::run(&args, Terminal::of_output(), out),
             Invocation::Drain(args) => commands::drain::run(&args, out),
             Invocation::Duties(args) => commands::duties::run(&args, self.persona(), out),
@@ -433,11 +426,7 @@ impl Shell {
 }
 
 /// Parses the flags of a command and collects warnings. A command without flags ignores its arguments.
-fn parse(
-    command: &str,
-    words: &[OsString],
-    persona: Persona,
-) -> Result<(AnyInvocation, RawConfig, Vec<String>), Fault> {
+fn parse(command: &str, words: &[OsString], persona: Persona) -> Result<(AnyInvocation, Vec<String>), Fault> {
     let definition = args::definition(command);
     let has_arguments = definition.get_arguments().next().is_some();
     if !has_arguments
@@ -449,10 +438,10 @@ fn parse(
     let mut rewritten = goflags::rewrite(&definition, words, persona);
     misplaced_token::check(&definition, &rewritten).map_err(Fault::Refused)?;
     let mut warnings = std::mem::take(&mut rewritten.warnings);
-    let (mut invocation, matches) = definition
+    let mut invocation = definition
         .no_binary_name(true)
         .try_get_matches_from(&rewritten.words)
-        .and_then(|matches| Ok((AnyInvocation::read(command, &matches)?, matches)))
+        .and_then(|matches| AnyInvocation::read(command, &matches))
         .map_err(|error| match govalue::diagnostic(&error) {
             Some(message) => Fault::Diagnostic(message.as_bytes().to_vec()),
             None => Fault::Refused(error.to_string().trim_end().to_owned()),
@@ -476,14 +465,10 @@ fn parse(
             }
         }
     }
-    let mut agent_flags =
-        if command == "agent" { crate::flags::settings(&matches) } else { RawConfig::default() };
-    warnings.extend(agent_flags.hide_join_tokens().iter().map(|problem| problem.in_file("command line")));
-    Ok((
-        invocation,
-        agent_flags,
-        [of_words, warnings, of_choice, extra_args::commands(command, &rewritten)].concat(),
-    ))
+    if let AnyInvocation::Released(Invocation::Agent(args)) = &mut invocation {
+        warnings.extend(args.flags.hide_join_tokens().iter().map(|problem| problem.in_file("command line")));
+    }
+    Ok((invocation, [of_words, warnings, of_choice, extra_args::commands(command, &rewritten)].concat()))
 }
 
 /// An error message without the join tokens that it quotes.

@@ -116,18 +116,9 @@ impl FromArgMatches for AgentArgs {
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         self.config_files = all(matches, FILES);
-        let mut flags = RawConfig::from(&self.flags);
-        self.fault = take_all(&mut flags, matches);
-        self.flags = File::from(&flags);
+        self.fault = take_all(&mut self.flags, matches);
         Ok(())
     }
-}
-
-/// Values of all flags that are settings. [`AgentArgs`] is frozen and holds only some of them, but reports all errors.
-pub(crate) fn settings(matches: &ArgMatches) -> RawConfig {
-    let mut flags = RawConfig::default();
-    take_all(&mut flags, matches);
-    flags
 }
 
 /// Stores the values of all flags. Returns the first error.

@@ -50,7 +50,6 @@
 mod broadcast;
 mod catalog;
 pub mod command;
-mod compat;
 pub mod config;
 #[doc(hidden)]
 pub mod coordinate;
@@ -97,8 +96,6 @@ mod timers;
 #[doc(hidden)]
 pub mod wire;
 
-#[doc(hidden)] // Its path in release 0.1.0.
-pub use compat::gather;
 pub use node::{Node, Stats};
 pub use villein_text::character;
 

@@ -14,7 +14,6 @@ pub mod preflight {
 pub mod start {
     pub use crate::run::embed::{EmbedError, embed};
     pub use crate::run::restart::restart;
-    pub use crate::run::start::extended::start_agent;
 }
 
 pub mod replica {

@@ -14,7 +14,6 @@
 //! ```
 
 mod children;
-mod compat;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 pub mod driver;
@@ -33,7 +32,6 @@ pub mod port;
 mod preflight;
 mod run;
 
-pub use compat::paths::*;
 #[cfg(feature = "conformance")]
 pub use conformance::links::connections;
 pub use run::{boot, serve, start};

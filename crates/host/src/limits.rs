@@ -354,10 +354,6 @@ pub(crate) const LISTENERS: usize = 4096;
 /// Bytes of one datagram of a netlink dump. The kernel makes none that is larger.
 pub(crate) const SOCKET_DUMP: usize = 32 * 1024;
 
-/// Bytes of the body of a response that a probe of release 0.3.0 read.
-#[doc(hidden)]
-pub const PROBE_REST: u64 = 1 << 20;
-
 /// Time after which a turn takes no further arrival. One input can take longer, such as that for a large file; then the sockets
 /// are read before the next one, so that pings are answered.
 pub const TURN: Duration = Duration::from_millis(5);

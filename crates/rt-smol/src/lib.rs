@@ -14,12 +14,8 @@
 //! ```
 
 mod caller_thread;
-mod compat;
 mod reactor_thread;
 mod timer;
-
-#[doc(hidden)] // Its path in release 0.1.0.
-pub use compat::Readiness;
 
 use async_io::Async;
 use smol::future;

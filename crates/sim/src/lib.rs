@@ -36,7 +36,6 @@ pub mod checkers;
 #[cfg(feature = "tools")]
 pub mod cluster;
 #[cfg(feature = "tools")]
-mod compat;
 #[cfg(feature = "tools")]
 mod connections;
 #[cfg(feature = "tools")]

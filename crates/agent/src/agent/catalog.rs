@@ -35,17 +35,13 @@ pub(super) struct Link {
 impl Agent {
     /// Whether no instance or leader is missing because this agent has just started.
     pub(super) fn knows_instances(&self) -> bool {
-        !self.capabilities.catalog
-            || self.catalog.is_complete()
-                && self.ops.catalog_file.is_read()
-                && !self.features.duties.report().is_loading_leaders()
+        self.catalog.is_complete()
+            && self.ops.catalog_file.is_read()
+            && !self.features.duties.report().is_loading_leaders()
     }
 
     /// Gives the catalog an input, after the members if they have changed.
     pub(super) fn drive_catalog(&mut self, input: Input<'_>, out: &mut Outbox) {
-        if !self.capabilities.catalog {
-            return;
-        }
         let (now, mut actions) = (self.clock.now, Vec::new());
         if !self.link.changed.is_empty() {
             self.update_catalog_members(&mut actions);
@@ -78,9 +74,6 @@ impl Agent {
 
     /// Notes that the catalog must hear of a change of this member.
     pub(super) fn queue_for_catalog(&mut self, name: Text) {
-        if !self.capabilities.catalog {
-            return;
-        }
         // Nobody may see a returned member with its old list.
         if self.catalog.is_failed_owner(&name) && !is_gone(&self.node, &name) {
             self.link.next_update = self.clock.now;
@@ -117,7 +110,7 @@ impl Agent {
     }
 
     pub(super) fn catalog_deadline(&self) -> Option<Instant> {
-        if !self.capabilities.catalog || !self.has_started {
+        if !self.has_started {
             return None;
         }
         // An agent that has just joined must not wait for its first comparison.
@@ -146,7 +139,7 @@ impl Agent {
     pub(super) fn on_catalog_call(&mut self, call: StreamId, news: &CallNews, out: &mut Outbox) {
         let CallNews::Heard { body, .. } = news else { return };
         let response = match PeerMessage::decode(body) {
-            Some(PeerMessage::Catalog(request)) if self.capabilities.catalog => self.catalog.answer(request),
+            Some(PeerMessage::Catalog(request)) => self.catalog.answer(request),
             _ => None,
         };
         with_cx!(self, out, |cx| {

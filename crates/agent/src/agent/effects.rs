@@ -10,7 +10,7 @@ use crate::cx::request::{KvAnswer, KvClient, Response};
 use crate::cx::state_file::StateFiles;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
 use crate::io::Outbox;
-use crate::io::inner::SyncTarget;
+use crate::io::SyncTarget;
 use crate::model::service::check_state::CheckState;
 use crate::model::shutdown::Ending;
 use crate::ops::reload::Answer;

@@ -3,11 +3,10 @@
 use super::Agent;
 use crate::api::consul::CONSUL_CONN;
 use crate::cx::Cx;
-use crate::cx::effect::Effect;
 use crate::cx::faults::Fault;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
-use crate::io::inner::{Input, SyncTarget};
 use crate::io::{Conn, ConnEvent, Outbox, Printed, ProcessEnv, ResolveId, Signal, Sink, Socket};
+use crate::io::{Input, SyncTarget};
 use crate::ops::reload::Answer;
 use crate::records;
 use crate::records::config::Setback;
@@ -35,7 +34,6 @@ impl Agent {
                 self.on_child(id, status, &output, &errors, out);
             }
             Input::ChildOutput { id, beginning } => self.send(handlers::Input::Output(id, beginning), out),
-            Input::ChildStarted { .. } => {}
             Input::Signal(Signal::User1) => out.print_error(self.telemetry.dump(self.clock).as_bytes()),
             Input::Signal(signal) => self.send(cluster::Input::Signal(signal), out),
             Input::Saved { id, result } => self.send(cluster::Input::Saved(id, result), out),
@@ -65,7 +63,6 @@ impl Agent {
             Input::ReloadRejected => self.on_setback(Setback::RejectedByManager),
             Input::Public(paths) => self.answer_preview(Answer::Public(paths), out),
             Input::Reviewed(review) => self.on_reviewed(&review, out),
-            Input::Enable => self.capabilities.all_actions = true,
             Input::Aliases(aliases) => self.settings.aliases = aliases,
             Input::UnixData { id, bytes } => self.send(instances::Input::DockerData(id, &bytes.0), out),
             Input::UnixEnd { id, error } => self.send(instances::Input::DockerEnd(id, error.as_deref()), out),
@@ -74,10 +71,7 @@ impl Agent {
             Input::StoreLogFound => self.send(store::Input::LogFound, out),
             Input::DirectoryListed(names) => self.send(store::Input::Listed(&names), out),
             Input::Mounts(found) => self.send(files::Input::Mounts(*found), out),
-            Input::Exposed(files) => with_cx!(self, out, |cx| self.ops.security.on_files(&files, &[], cx)),
-            Input::Inspected(files) => {
-                with_cx!(self, out, |cx| self.ops.security.on_files(&files.exposed, &files.writable, cx));
-            }
+            Input::Inspected(files) => with_cx!(self, out, |cx| self.ops.security.on_files(&files, cx)),
             Input::TlsLoaded { address, outcome } => {
                 with_cx!(self, out, |cx| self.ops.local.tls.on_loaded(&address, &outcome, cx));
             }
@@ -130,22 +124,14 @@ impl Agent {
         self.ops.history.on_started(self.node.name(), self.clock.now);
         self.node.log_values(self.telemetry.has_sinks());
         self.send(cluster::Input::ProcessStarted, out);
-        if self.capabilities.catalog {
-            self.send_to_store(store::Input::ProcessStarted, out);
-        }
+        self.send_to_store(store::Input::ProcessStarted, out);
         self.send(duties::Input::ProcessStarted, out);
-        if self.capabilities.catalog {
-            self.send(exec::Input::ProcessStarted, out);
-        }
+        self.send(exec::Input::ProcessStarted, out);
         self.drive_node(node_io::Input::Tick, out);
         self.send_to_ops(records::Input::Restore, out);
-        if self.capabilities.catalog {
-            // Files are read in order, so the drains are known before their instances.
-            self.send(health::Input::ProcessStarted, out);
-            self.send(instances::Input::ProcessStarted, out);
-        } else {
-            self.effects.push_back(Effect::Discovered(Vec::new()));
-        }
+        // Files are read in order, so the drains are known before their instances.
+        self.send(health::Input::ProcessStarted, out);
+        self.send(instances::Input::ProcessStarted, out);
         self.send_to_ops(records::Input::Start, out);
         self.send(cluster::Input::NodeStarted, out);
     }

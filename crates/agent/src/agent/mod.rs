@@ -10,12 +10,11 @@ use self::ticks::Shared;
 use crate::api::consul::Consul;
 use crate::api::http::Http;
 use crate::api::rpc::Rpc;
+use crate::config::Settings;
 use crate::config::reload::Reloader;
 use crate::config::setup::Setup;
-use crate::config::{Config, Settings};
 use crate::cx::announced_prefixes::AnnouncedPrefixes;
 use crate::cx::buffers::Buffers;
-use crate::cx::capabilities::Capabilities;
 use crate::cx::counters::Counters;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::fanout::FanOuts;
@@ -30,7 +29,7 @@ use crate::cx::telemetry::Telemetry;
 use crate::cx::throttle::Throttle;
 use crate::features::cluster::{self, EnrollmentChange, LifecycleState};
 use crate::features::{self, Features, Seeds};
-use crate::io::inner::Input;
+use crate::io::Input;
 use crate::io::{Clock, Outbox};
 use crate::model::expulsion::Seal;
 use crate::model::leaders::Leaders;
@@ -43,21 +42,19 @@ use villein_core::Node;
 use villein_core::command::CommandId;
 use villein_core::internal::catalog::{Catalog, Lists};
 use villein_core::internal::{
-    Snapshot, bar, collect_unmerged_events, earliest, new_agent_node, new_embedded_node,
-    new_node_with_catalog, seal,
+    Snapshot, bar, collect_unmerged_events, earliest, new_embedded_node, new_node_with_catalog, seal,
 };
 use villein_core::io as node_io;
 use villein_core::member::Event;
 use villein_core::note::Level;
 use villein_core::rng::Rng;
-use villein_core::snapshot::Restored;
 use villein_core::time::Instant;
 use villein_sorted::internal::SortedMap;
 
 /// One agent as a deterministic state machine.
 ///
-/// The contract is that of [`Node`]. Inputs come one at a time, [`Input::Started`](crate::io::Input::Started) first; only the process environment and
-/// the clocks may come before. The actions in the [`Outbox`] are performed in order before the next input. [`Input::Tick`](crate::io::Input::Tick)
+/// The contract is that of [`Node`]. Inputs come one at a time, [`Input::Started`] first; only the process environment and
+/// the clocks may come before. The actions in the [`Outbox`] are performed in order before the next input. [`Input::Tick`]
 /// comes at or after [`deadline`](Agent::deadline). Equal arguments and equal inputs make equal actions.
 #[derive(Debug)]
 pub struct Agent {
@@ -110,7 +107,6 @@ pub struct Agent {
     is_restarting: bool,
     /// What waits for the voter, and until when.
     last_step: Option<(last_step::LastStep, Instant)>,
-    pub(crate) capabilities: Capabilities,
     /// Whether the last input was [`Input::Tick`].
     is_tick: bool,
 }
@@ -122,7 +118,6 @@ macro_rules! with_cx {
         let $cx = &mut crate::cx::Cx {
             clock: $agent.clock,
             settings: &$agent.settings,
-            capabilities: $agent.capabilities,
             node: &$agent.node,
             stale: $agent.features.cluster.report().stale,
             incomplete: $agent.features.cluster.report().incomplete,
@@ -180,20 +175,8 @@ mod services;
 mod ticks;
 mod voters;
 
-fn create_node(
-    settings: &Settings,
-    capabilities: Capabilities,
-    seed: [u8; 32],
-    snapshot: Snapshot,
-    now: Instant,
-) -> Node {
-    let new_node = if settings.is_embedded {
-        new_embedded_node
-    } else if capabilities.catalog {
-        new_node_with_catalog
-    } else {
-        new_agent_node
-    };
+fn create_node(settings: &Settings, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
+    let new_node = if settings.is_embedded { new_embedded_node } else { new_node_with_catalog };
     let mut node = new_node(settings.node.clone(), seed, snapshot, now);
     collect_unmerged_events(&mut node);
     seal(&mut node, settings.enrollment.seal.as_ref().and_then(Seal::expelled));
@@ -204,18 +187,8 @@ fn create_node(
 impl Agent {
     /// Creates an agent that has not started, with the state restored from its snapshot. All of its randomness comes from
     /// the seed.
-    pub fn new(config: Config, seed: [u8; 32], restored: Restored, now: Instant) -> Agent {
-        Agent::create(Setup::restricted(config), Capabilities::FROZEN, seed, restored.into(), now)
-    }
-
-    pub(crate) fn create(
-        setup: Setup,
-        capabilities: Capabilities,
-        seed: [u8; 32],
-        mut snapshot: Snapshot,
-        now: Instant,
-    ) -> Agent {
-        let Setup { mut settings, sources, machine_id, is_restricted } = setup;
+    pub fn new(setup: Setup, seed: [u8; 32], mut snapshot: Snapshot, now: Instant) -> Agent {
+        let Setup { mut settings, sources, machine_id } = setup;
         let notifier = settings.service_manager.map(Notifier::new);
         if let Some(machine_id) = machine_id {
             claim::claim(&mut snapshot, &mut settings, machine_id);
@@ -228,14 +201,14 @@ impl Agent {
         let seeds = Seeds { discovery, healing, events, leases, store, exec, files: rng.seed() };
         let features = Features::new(&mut settings, &snapshot, &seeds, now);
         let file_stamps = FileStamps::new(&snapshot);
-        let node = create_node(&settings, capabilities, node_seed, snapshot, now);
+        let node = create_node(&settings, node_seed, snapshot, now);
         Agent {
             clock: Clock { now, unix_seconds: 0, offset_seconds: 0 },
             node,
             catalog: Catalog::new(settings.node.name.clone(), catalog_seed),
             services: Services::default(),
             leaders: Leaders::default(),
-            voters: Voters::configured(&settings.lease_voters, settings.lease_time, !capabilities.catalog),
+            voters: Voters::configured(&settings.lease_voters, settings.lease_time, false),
             member_cache: MemberCache::default(),
             buffers: Buffers::default(),
             counters: Counters::default(),
@@ -259,7 +232,7 @@ impl Agent {
             fan_outs: FanOuts::default(),
             shared: Shared::default(),
             link: catalog::Link::default(),
-            reloader: Reloader::new(sources, is_restricted),
+            reloader: Reloader::new(sources),
             config_reads: VecDeque::new(),
             overflow: Throttle::default(),
             notifier,
@@ -267,13 +240,21 @@ impl Agent {
             has_started: false,
             is_restarting: false,
             last_step: None,
-            capabilities,
             is_tick: false,
             settings,
         }
     }
 
-    fn begin_input(&mut self, clock: Clock, input: Input<'_>, out: &mut Outbox) {
+    /// Handles one input and appends the resulting actions in order. After the agent has asked to exit, inputs have no
+    /// effect.
+    pub fn handle(&mut self, clock: Clock, input: Input<'_>, out: &mut Outbox) {
+        self.begin(clock, input, out);
+        self.finish(out);
+    }
+
+    /// Does the first part of [`handle`](Agent::handle), which includes the response to a client's request, so that the
+    /// client does not wait for gossip. [`finish`](Agent::finish) must follow.
+    pub fn begin(&mut self, clock: Clock, input: Input<'_>, out: &mut Outbox) {
         self.clock = Clock { now: self.clock.now.max(clock.now), ..clock };
         self.has_started |= matches!(input, Input::Started);
         if self.is_done() {
@@ -284,7 +265,6 @@ impl Agent {
         self.is_tick = matches!(input, Input::Tick);
         self.on_input(input, out);
         self.apply_effects(out);
-        self.capabilities.filter(out);
     }
 
     /// Does the rest of [`handle`](Agent::handle).
@@ -298,7 +278,6 @@ impl Agent {
         self.report_missed(out);
         self.tick_parts(out);
         self.apply_effects(out);
-        self.capabilities.filter(out);
         if self.is_done() {
             return;
         }
@@ -316,7 +295,7 @@ impl Agent {
         }
     }
 
-    /// Time at which [`Input::Tick`](crate::io::Input::Tick) is wanted next.
+    /// Time at which [`Input::Tick`] is wanted next.
     pub fn deadline(&self) -> Option<Instant> {
         if self.is_done() {
             return None;
@@ -394,11 +373,6 @@ impl Agent {
     }
 }
 
-/// Does what [`Agent::begin`] does, for any input.
-pub fn begin(agent: &mut Agent, clock: Clock, input: Input<'_>, out: &mut Outbox) {
-    agent.begin_input(clock, input, out);
-}
-
 /// The instances that the tags of an agent's members do not carry.
 pub fn lists(agent: &Agent) -> &Lists {
     agent.catalog.lists()
@@ -417,11 +391,6 @@ pub fn has_stale_services(agent: &Agent) -> bool {
 /// Whether this client may hold a duty, and holds a lease or waits for one.
 pub fn has_lease(agent: &Agent, conn: crate::io::Conn) -> bool {
     agent.features.duties.report().has_lease(conn)
-}
-
-/// Creates an agent as the binary does: with all settings, and with a catalog.
-pub fn new_extended(setup: Setup, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Agent {
-    Agent::create(setup, Capabilities::ALL, seed, snapshot, now)
 }
 
 #[cfg(test)]

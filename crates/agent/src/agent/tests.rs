@@ -4,6 +4,7 @@ mod released;
 
 use super::*;
 use crate::config::Machine;
+use crate::config::Settings;
 use crate::io::Action;
 use crate::io::{Clock, Conn, ConnEvent, Input};
 use crate::limits::RPC_HANDSHAKE;
@@ -11,21 +12,22 @@ use std::net::{IpAddr, Ipv4Addr};
 use villein_core::command::Reply;
 use villein_core::config::Config as NodeConfig;
 use villein_core::exchange_error::ExchangeError;
+use villein_core::internal::Snapshot;
 use villein_core::member::WireAddr;
 use villein_core::time::Duration;
 use villein_core::time::Instant;
 use villein_rpc::Request;
 use villein_rpc::request::{Handshake, VERSION};
 
-fn config() -> Config {
+fn config() -> Settings {
     let addr = WireAddr::from_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
-    Config::new(NodeConfig::new("same".into(), addr, 7946), machine)
+    Settings::new(NodeConfig::new("same".into(), addr, 7946), machine)
 }
 
 #[test]
 fn rpc_connection_after_handshake_leaves_no_deadline() {
-    let mut agent = Agent::new(config(), [1; 32], Restored::default(), Instant::ORIGIN);
+    let mut agent = Agent::new(config().into(), [1; 32], Snapshot::default(), Instant::ORIGIN);
     let clock = Clock { now: Instant::ORIGIN, unix_seconds: 0, offset_seconds: 0 };
     let from = "127.0.0.1:40000".parse().expect("the address is valid");
     let mut handshake = Vec::new();
@@ -44,8 +46,8 @@ fn rpc_connection_after_handshake_leaves_no_deadline() {
 
 #[test]
 fn retry_join_refused_locally_does_not_count() {
-    let config = Config { retry_join: vec!["127.0.0.2".to_owned()], retry_max: 1, ..config() };
-    let mut agent = Agent::new(config, [1; 32], Restored::default(), Instant::ORIGIN);
+    let config = Settings { retry_join: vec!["127.0.0.2".to_owned()], retry_max: 1, ..config() };
+    let mut agent = Agent::new(config.into(), [1; 32], Snapshot::default(), Instant::ORIGIN);
     let mut clock = Clock { now: Instant::ORIGIN, unix_seconds: 0, offset_seconds: 0 };
     let mut out = Outbox::new();
     agent.handle(clock, Input::Started, &mut out);
@@ -70,7 +72,7 @@ fn retry_join_refused_locally_does_not_count() {
 /// The node itself holds the vote; this test covers what an operator sees of its outcome.
 #[test]
 fn lost_name_conflict_exits_with_failure() {
-    let mut agent = Agent::new(config(), [1; 32], Restored::default(), Instant::ORIGIN);
+    let mut agent = Agent::new(config().into(), [1; 32], Snapshot::default(), Instant::ORIGIN);
     let clock = Clock { now: Instant::ORIGIN, unix_seconds: 0, offset_seconds: 0 };
     agent.handle(clock, Input::Started, &mut Outbox::new());
     let mut out = Outbox::new();

@@ -508,17 +508,16 @@ impl Decoder {
         };
         let (queue, concurrency) = (number(self, "queue"), number(self, "concurrency"));
         let (filter, command) = (filter.unwrap_or_default(), command.unwrap_or_default());
-        match known.remove("again") {
-            None | Some((_, Json::Bool(false))) => {}
-            Some((_, Json::Bool(true))) => {
-                return Some(HandlerSpec::Repeatable { filter, command, timeout, queue, concurrency });
-            }
+        let again = match known.remove("again") {
+            None => false,
+            Some((_, Json::Bool(again))) => again,
             Some((line, other)) => {
                 let why = expected("bool", &other, &shown(&other));
                 self.refuse(line, &format!("{name}.again"), why, "write true or false without quotes");
+                false
             }
-        }
-        Some(HandlerSpec::Fields { filter, command, timeout, queue, concurrency })
+        };
+        Some(HandlerSpec::Fields { filter, command, timeout, queue, concurrency, again })
     }
 
     fn refuse(&mut self, line: usize, name: &str, reason: String, remedy: &str) {
@@ -791,6 +790,7 @@ mod tests {
             timeout: timeout.map(Text::from),
             queue,
             concurrency: None,
+            again: false,
         };
         let expected = [
             HandlerSpec::Line(Text::from("user=x")),

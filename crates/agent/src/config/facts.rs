@@ -24,7 +24,7 @@ pub struct HostFacts {
     pub addr: WireAddr,
     /// Advertised gossip port.
     pub port: u16,
-    /// Bind address as the banner shows it. This and all following fields are as in [`Config`](super::Config).
+    /// Bind address as the banner shows it.
     pub bind_text: String,
     /// The advertise address, if one was given.
     pub advertise_text: Option<String>,

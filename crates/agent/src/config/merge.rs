@@ -10,7 +10,7 @@ use super::origins::Origins;
 use super::raw::{RawConfig, Record, Setting, Slot};
 use crate::io::ConfigFile;
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::internal::SortedSet;
 
 /// Settings of all sources combined.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -19,8 +19,6 @@ pub struct MergedSources {
     pub file: RawConfig,
     /// Problems that do not prevent the start, each as a line for the log.
     pub warnings: Vec<String>,
-    /// For each entry of a list, such as `services[2]`, the index of the file that defines it.
-    pub entry_files: SortedMap<String, usize>,
 }
 
 /// Decodes files in their order, and then applies the flags. `Err` is the message for the operator.
@@ -35,7 +33,7 @@ pub fn merge(files: &[ConfigFile], flags: &RawConfig) -> Result<MergedSources, S
     let origins = Origins::new(decoded, flags);
     match origins.copies().into_iter().next() {
         Some(copy) => Err(origins.told(copy)),
-        None => Ok(MergedSources { file: origins.merged(), warnings, entry_files: origins.entry_files() }),
+        None => Ok(MergedSources { file: origins.merged(), warnings }),
     }
 }
 

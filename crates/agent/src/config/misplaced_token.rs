@@ -46,9 +46,7 @@ impl RawConfig {
 }
 
 fn command(spec: &mut HandlerSpec) -> &mut Text {
-    let (HandlerSpec::Line(command)
-    | HandlerSpec::Fields { command, .. }
-    | HandlerSpec::Repeatable { command, .. }) = spec;
+    let (HandlerSpec::Line(command) | HandlerSpec::Fields { command, .. }) = spec;
     command
 }
 

@@ -1,12 +1,8 @@
 //! The configuration of an agent.
 //!
-//! A [`File`] holds what one source sets; [`settings::merge`] reads and merges files. Merged sources and facts about
-//! the host make a [`Config`], from which an agent is created. Protocol defaults come from the core.
-//!
-//! Those types are frozen, and live in `compat`. The workspace uses their counterparts with all keys: `keys` is the
-//! table, `raw` has the records that it generates, `merge` combines sources, and `parsed` makes typed settings of them.
+//! A [`File`] holds what one source sets: `keys` is the table of its keys, and `merge` combines several. Merged [`Sources`] and
+//! facts about the host make the typed [`Settings`], from which an agent is created. Protocol defaults come from the core.
 
-pub(crate) mod compat;
 pub(crate) mod decoder;
 pub(crate) mod diagnostic;
 pub(crate) mod enrollment;
@@ -27,20 +23,10 @@ pub(crate) mod reload;
 pub(crate) mod setup;
 pub(crate) mod values;
 
-pub use self::compat::config::{Config, Sources};
-pub use self::compat::recorded::RecordedConfig;
-#[doc(inline)]
-pub use self::compat::settings;
-#[doc(hidden)] // Its name in release 0.1.0.
-pub use self::compat::table as file;
-#[doc(inline)]
-pub use self::compat::table::{CheckSpec, DutySpec, File, FileSpec, SETTINGS, ServiceSpec, Setting};
-#[doc(hidden)]
-pub use self::compat::{decode, origin, table};
 pub use self::facts::HostFacts;
-pub(crate) use self::parsed::{Dynamic, Settings};
-#[doc(hidden)] // Their names up to release 0.3.0.
-pub use self::{compat::recorded::RecordedConfig as Recipe, facts::HostFacts as Found};
+pub use self::parsed::{Dynamic, Settings};
+pub use self::raw::{RawConfig as File, Setting};
+pub use self::setup::RawSources as Sources;
 use serde::{Deserialize, Serialize};
 use villein_core::time::Duration;
 

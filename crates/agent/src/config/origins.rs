@@ -83,24 +83,6 @@ impl Origins {
         Some(Flaw::new(reason, "list all voters in one file").at("lease_voters"))
     }
 
-    /// For each entry of the merged lists of objects, the index of its file.
-    pub(super) fn entry_files(&self) -> SortedMap<String, usize> {
-        let (mut files, mut counts) = (SortedMap::new(), [0; 4]);
-        for (at, (_, Decoded { file, .. })) in self.files.iter().enumerate() {
-            let lists = [
-                ("files", file.files.len()),
-                ("checks", file.checks.len()),
-                ("services", file.services.len()),
-                ("duties", file.duties.len()),
-            ];
-            for ((list, length), count) in lists.into_iter().zip(&mut counts) {
-                files.extend((*count..*count + length).map(|index| (format!("{list}[{index}]"), at)));
-                *count += length;
-            }
-        }
-        files
-    }
-
     fn shown(&self, at: usize, key: &str) -> String {
         let (path, decoded) = &self.files[at];
         decoded.line(key).map_or_else(|| path.clone(), |line| format!("{path}:{line}"))

@@ -36,109 +36,118 @@ use villein_core::text::{Secret, Text};
 use villein_core::time::Duration;
 
 /// The settings of a running agent. Fields without a comment are documented in [`RawConfig`] or [`HostFacts`].
-#[derive(Debug)]
-pub(crate) struct Settings {
-    pub(crate) dynamic: Dynamic,
-    pub(crate) node: NodeConfig,
-    pub(crate) machine: Machine,
-    pub(crate) host_name: String,
-    pub(crate) process_env: ProcessEnv,
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the table of settings documents the other fields")]
+pub struct Settings {
+    pub dynamic: Dynamic,
+    pub node: NodeConfig,
+    pub machine: Machine,
+    pub host_name: String,
+    pub process_env: ProcessEnv,
     /// Further names and addresses of this host, once the driver has reported them.
-    pub(crate) aliases: Aliases,
-    pub(crate) service_manager: Option<ServiceManager>,
-    pub(crate) runtime_name: String,
-    pub(crate) profile_name: String,
-    pub(crate) start_lines: Vec<(Level, String)>,
+    pub aliases: Aliases,
+    pub service_manager: Option<ServiceManager>,
+    pub runtime_name: String,
+    pub profile_name: String,
+    pub start_lines: Vec<(Level, String)>,
 
-    pub(crate) bind_text: String,
-    pub(crate) bind_port: u16,
+    pub bind_text: String,
+    pub bind_port: u16,
     /// Whether `bind` is `private`.
-    pub(crate) binds_private: bool,
-    pub(crate) advertise_text: Option<String>,
-    pub(crate) rpc_text: String,
-    pub(crate) rpc_socket: Option<PathBuf>,
-    pub(crate) answers_http: bool,
-    pub(crate) http_hosts: Vec<String>,
-    pub(crate) answers_consul: bool,
-    pub(crate) consul_datacenter: String,
+    pub binds_private: bool,
+    pub advertise_text: Option<String>,
+    pub rpc_text: String,
+    pub rpc_socket: Option<PathBuf>,
+    pub answers_http: bool,
+    pub http_hosts: Vec<String>,
+    pub answers_consul: bool,
+    pub consul_datacenter: String,
     /// Domain that this agent serves; `None` if it does not answer DNS.
-    pub(crate) dns_zone: Option<Domain>,
+    pub dns_zone: Option<Domain>,
     /// Domain of the cluster, whichever agent serves it.
-    pub(crate) dns_domain: String,
+    pub dns_domain: String,
 
-    pub(crate) start_join: Vec<String>,
-    pub(crate) retry_join: Vec<String>,
-    pub(crate) retry_interval: Duration,
-    pub(crate) retry_max: u32,
-    pub(crate) replay_on_join: bool,
-    pub(crate) discover: Option<Discover>,
-    pub(crate) lease_voters: Vec<Text>,
-    pub(crate) lease_time: Duration,
+    pub start_join: Vec<String>,
+    pub retry_join: Vec<String>,
+    pub retry_interval: Duration,
+    pub retry_max: u32,
+    pub replay_on_join: bool,
+    pub discover: Option<Discover>,
+    pub lease_voters: Vec<Text>,
+    pub lease_time: Duration,
     /// Whether this host may be chosen as a managed voter.
-    pub(crate) may_vote: bool,
+    pub may_vote: bool,
     /// ID of the store in this host's join token.
-    pub(crate) token_store: Option<u64>,
-    pub(crate) bootstrap_expect: Option<usize>,
-    pub(crate) enrollment: Enrollment,
+    pub token_store: Option<u64>,
+    pub bootstrap_expect: Option<usize>,
+    pub enrollment: Enrollment,
     /// Whether the driver starts the agent again after `EXIT_RESTART`.
-    pub(crate) can_restart: bool,
-    pub(crate) is_embedded: bool,
+    pub can_restart: bool,
+    pub is_embedded: bool,
 
-    pub(crate) snapshot_path: Option<PathBuf>,
+    pub snapshot_path: Option<PathBuf>,
     /// Whether the state directory was copied from another host, so that what the last agent has left is not meant for this one.
-    pub(crate) is_state_copied: bool,
+    pub is_state_copied: bool,
     /// Whether the snapshot lacks the proof that only the agent has restarted.
-    pub(crate) may_have_booted: bool,
+    pub may_have_booted: bool,
     /// How this agent signs its state; `None` if its driver does not detect copies.
-    pub(crate) state_owner: Option<villein_core::internal::Owner>,
+    pub state_owner: Option<villein_core::internal::Owner>,
     /// Time by which the uptime of the host is ahead of the agent's clock, once the driver has reported it.
-    pub(crate) uptime_ahead: Option<Duration>,
-    pub(crate) tags_file: Option<PathBuf>,
-    pub(crate) keyring_file: Option<PathBuf>,
+    pub uptime_ahead: Option<Duration>,
+    pub tags_file: Option<PathBuf>,
+    pub keyring_file: Option<PathBuf>,
 
-    pub(crate) log_format: LogFormat,
-    pub(crate) journal: bool,
-    pub(crate) syslog: Option<Facility>,
-    pub(crate) metric_sinks: Vec<Sink>,
+    pub log_format: LogFormat,
+    pub journal: bool,
+    pub syslog: Option<Facility>,
+    pub metric_sinks: Vec<Sink>,
 }
 
 /// The settings that a reload replaces.
-#[derive(Debug)]
-pub(crate) struct Dynamic {
-    pub(crate) log_level: Level,
-    pub(crate) handlers: Vec<Handler>,
-    pub(crate) files: Vec<FileRule>,
-    pub(crate) checks: Vec<CheckRule>,
-    pub(crate) services: Vec<ServiceRule>,
-    pub(crate) docker: Option<DockerRule>,
-    pub(crate) duties: Vec<DutyRule>,
-    pub(crate) exec: Allowed,
-    pub(crate) rpc_changes: Changes,
-    pub(crate) rpc_auth: Secret,
-    pub(crate) http_read_token: Secret,
-    pub(crate) http_register_token: Secret,
-    pub(crate) http_register_loopback: bool,
-    pub(crate) consul_maintenance_loopback: bool,
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the table of settings documents the other fields")]
+pub struct Dynamic {
+    pub log_level: Level,
+    pub handlers: Vec<Handler>,
+    pub files: Vec<FileRule>,
+    pub checks: Vec<CheckRule>,
+    pub services: Vec<ServiceRule>,
+    pub docker: Option<DockerRule>,
+    pub duties: Vec<DutyRule>,
+    pub exec: Allowed,
+    pub rpc_changes: Changes,
+    pub rpc_auth: Secret,
+    pub http_read_token: Secret,
+    pub http_register_token: Secret,
+    pub http_register_loopback: bool,
+    pub consul_maintenance_loopback: bool,
     /// The addresses that have TLS in this run. A reload changes only their paths.
-    pub(crate) tls: Vec<TlsFiles>,
-    pub(crate) kv_tokens: Vec<KvToken>,
-    pub(crate) kv_optional: bool,
-    pub(crate) encrypted_prefixes: Arc<EncryptedPrefixes>,
-    pub(crate) site_checks: Vec<site_check::SiteCheck>,
-    pub(crate) keeps_registrations: bool,
-    pub(crate) has_exact_registrations: bool,
-    pub(crate) accepts_single_voter: bool,
-    pub(crate) accepted_warnings: Vec<Acceptance>,
-    pub(crate) accepted_findings: Vec<exposure::Kind>,
-    pub(crate) store_id: Option<u64>,
+    pub tls: Vec<TlsFiles>,
+    pub kv_tokens: Vec<KvToken>,
+    pub kv_optional: bool,
+    pub encrypted_prefixes: Arc<EncryptedPrefixes>,
+    pub site_checks: Vec<site_check::SiteCheck>,
+    pub keeps_registrations: bool,
+    pub has_exact_registrations: bool,
+    pub accepts_single_voter: bool,
+    pub accepted_warnings: Vec<Acceptance>,
+    pub accepted_findings: Vec<exposure::Kind>,
+    pub store_id: Option<u64>,
     /// The valid `encrypt_key`, if any. Only a restart applies it; status compares it with the key in use.
-    pub(crate) configured_key: Option<Key>,
-    pub(crate) away_time: Duration,
-    pub(crate) leave_on_terminate: bool,
-    pub(crate) skip_leave_on_interrupt: bool,
+    pub configured_key: Option<Key>,
+    pub away_time: Duration,
+    pub leave_on_terminate: bool,
+    pub skip_leave_on_interrupt: bool,
 }
 
 impl Settings {
+    /// The default settings of an agent around this node.
+    pub fn new(node: NodeConfig, machine: Machine) -> Settings {
+        let facts = HostFacts::new(SocketAddr::new(node.addr.ip(), node.port), machine);
+        let defaults = Settings::parse(&RawConfig::default(), facts).expect("the defaults are valid");
+        Settings { node, ..defaults }
+    }
+
     /// Path of a file beside the snapshot; `None` if the agent keeps no state.
     pub(crate) fn state_file(&self, extension: &str) -> Option<PathBuf> {
         let snapshot = self.snapshot_path.as_ref().filter(|path| path.as_os_str() != "/dev/null")?;
@@ -156,7 +165,7 @@ impl Settings {
     }
 
     /// Parses merged settings for a start. `Err` is the message for the operator.
-    pub(crate) fn parse(file: &RawConfig, facts: HostFacts) -> Result<Settings, String> {
+    pub fn parse(file: &RawConfig, facts: HostFacts) -> Result<Settings, String> {
         // The order of the checks decides which error is reported.
         values::check_first(file)?;
         let name = file.node_name.clone().unwrap_or_else(|| Text::from(facts.host_name.as_str()));
@@ -223,7 +232,7 @@ impl Settings {
     }
 
     /// Parses merged settings for a reload of the agent that runs with these. `Err` is the message for the operator.
-    pub(super) fn reloaded(&self, file: &RawConfig) -> Result<Dynamic, String> {
+    pub fn reloaded(&self, file: &RawConfig) -> Result<Dynamic, String> {
         // Only a restart changes the name and the terms of leases.
         let scope =
             LeaseScope { node_name: &self.node.name, time: self.lease_time, voters: &self.lease_voters };
@@ -239,7 +248,7 @@ impl Settings {
     }
 
     /// Gossip address that this node advertises.
-    pub(crate) fn advertised(&self) -> SocketAddr {
+    pub fn advertised(&self) -> SocketAddr {
         SocketAddr::new(self.node.addr.ip(), self.node.port)
     }
 }

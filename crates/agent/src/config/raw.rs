@@ -1,16 +1,16 @@
-//! The configuration as it is written: the records that the [table](super::keys) generates, with all keys.
+//! The configuration as it is written: the records that the [table](super::keys) generates.
 //!
 //! Values have their types, but are neither checked nor defaulted; [`Settings`](super::Settings) does that. Code that
 //! treats all keys alike, such as the decoder, reaches them through [`Record`] and [`Slot`].
 
 use super::entry::handler::HandlerSpec;
-use super::entry::{consul, docker};
-use super::keys::table;
-use super::lint::needs::{self, Need};
-use super::values;
+pub use super::keys::{
+    RawCheck, RawConfig, RawDuty, RawEncryptedPrefix, RawFile, RawKvKey, RawKvToken, RawService,
+    RawServiceCheck, RawSiteCheck, RawTls,
+};
+use super::lint::needs::Need;
 use std::path::PathBuf;
 use villein_core::text::{Secret, Text};
-use villein_sorted::internal::StableSort;
 
 /// Description of a setting, without its value.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +29,8 @@ pub struct Setting {
     pub help: &'static str,
     /// Heading under which the setting is listed.
     pub group: &'static str,
+    /// What the setting needs to have an effect.
+    pub needs: &'static [Need],
 }
 
 impl Setting {
@@ -41,9 +43,7 @@ impl Setting {
 
 /// All top-level settings, group by group, as the help and the manual list them.
 pub fn all_settings() -> Vec<&'static Setting> {
-    let mut all: Vec<&Setting> = RawConfig::KEYS.iter().collect();
-    all.stable_sort_by_key(|setting| RawConfig::KEYS.iter().position(|first| first.group == setting.group));
-    all
+    RawConfig::KEYS.iter().collect()
 }
 
 /// The top-level setting with this key.
@@ -119,7 +119,7 @@ impl Slot<'_> {
     }
 
     /// Whether a value was given.
-    pub(super) fn is_set(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         match self {
             Slot::Text(value) => value.is_some(),
             Slot::Secret(value) => value.is_some(),
@@ -136,9 +136,6 @@ impl Slot<'_> {
 pub trait Record: Clone + Default {
     /// All keys, in the order of the table.
     const KEYS: &'static [Setting];
-
-    /// For each key, what it needs to have an effect. [`Setting`] is frozen, so it cannot have this column.
-    const NEEDS: &'static [&'static [Need]];
 
     /// All keys, each with the place of its value.
     fn places(&mut self) -> impl Iterator<Item = (&'static Setting, Slot<'_>)>;
@@ -174,12 +171,8 @@ macro_rules! field {
 
 pub(super) use field;
 
-/// Declares a record with all of its rows.
+/// Declares a record with its rows.
 macro_rules! record {
-    ($(#[doc = $about:literal])+ $record:ident, frozen as $frozen:ident { $($first:tt)* }
-     $(since $release:literal { $($later:tt)* })*) => {
-        record! { $(#[doc = $about])+ $record: $($first)* $($($later)*)* }
-    };
     ($(#[doc = $about:literal])+ $record:ident: $($group:literal: { $(
         $(#[doc = $help:literal])+
         $field:ident: $kind:ident { $($column:ident: $value:literal),* } $(needs $need:ident)? $(checked by $check:path)?,
@@ -197,12 +190,11 @@ macro_rules! record {
                 Setting {
                     help: concat!($($help),+),
                     group: $group,
+                    needs: &[$(needs::$need)?],
                     $($column: $value,)*
-                    ..Setting { key: stringify!($field), flag: "", is_opposite: false, default: "", reload: false, help: "", group: "" }
+                    ..Setting { key: stringify!($field), flag: "", is_opposite: false, default: "", reload: false, help: "", group: "", needs: &[] }
                 },
             )*)*];
-
-            const NEEDS: &'static [&'static [Need]] = &[$($( &[$(needs::$need)?], )*)*];
 
             fn places(&mut self) -> impl Iterator<Item = (&'static Setting, Slot<'_>)> {
                 Self::KEYS.iter().zip([$($( Slot::$kind(&mut self.$field), )*)*])
@@ -216,4 +208,4 @@ macro_rules! record {
     };
 }
 
-table!(record);
+pub(super) use record;

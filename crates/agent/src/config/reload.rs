@@ -10,7 +10,7 @@ use crate::config::merge::{MergedSources, merge};
 use crate::config::parsed::{Dynamic, Settings};
 use crate::config::raw::{RawConfig, Record, find_setting};
 use crate::config::setup::RawSources;
-use crate::config::{compat, values};
+use crate::config::values;
 use crate::io::ConfigFile;
 use crate::model::tags::{TagChange, is_reserved};
 use std::path::PathBuf;
@@ -24,8 +24,6 @@ pub(crate) struct Reloader {
     sources: RawSources,
     /// The files of the last accepted reload, if they differ from the files at the start.
     changed_files: Option<Vec<ConfigFile>>,
-    /// As in [`Setup`](crate::config::setup::Setup).
-    is_restricted: bool,
     /// Names of the tags that come from the configuration. All other tags were set at run time, and stay.
     mentioned: SortedSet<Text>,
 }
@@ -55,12 +53,11 @@ pub(crate) struct Unapplied {
 }
 
 impl Reloader {
-    pub(crate) fn new(sources: RawSources, is_restricted: bool) -> Reloader {
+    pub(crate) fn new(sources: RawSources) -> Reloader {
         let tags = values::tags(&sources.merged).unwrap_or_default();
         Reloader {
             sources,
             changed_files: None,
-            is_restricted,
             mentioned: tags.into_keys().filter(|name| !is_reserved(name)).collect(),
         }
     }
@@ -92,11 +89,7 @@ impl Reloader {
         current: &Settings,
         tags: &Tags,
     ) -> Result<Plan, String> {
-        let mut merged = merge(files, &self.sources.flags)?;
-        if self.is_restricted {
-            compat::restrict(&mut merged);
-        }
-        let MergedSources { file, mut warnings, .. } = merged;
+        let MergedSources { file, mut warnings } = merge(files, &self.sources.flags)?;
         let mut dynamic = current.reloaded(&file)?;
         values::discovery(&file)?;
         let errors: Vec<Diagnostic> = restart_errors(&file).collect();

@@ -3,19 +3,18 @@
 use super::enrollment::{Enrollment, snapshot_path};
 use super::merge::{MergedSources, merge};
 use super::raw::RawConfig;
-use super::{HostFacts, LogFormat, Settings};
+use super::{HostFacts, Settings};
 use crate::io::ConfigFile;
 use std::path::PathBuf;
-use villein_sorted::internal::SortedMap;
 
 /// The checked configuration of an agent that has not been created yet.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Setup {
-    pub(crate) settings: Settings,
-    pub(crate) sources: RawSources,
+    /// The parsed settings.
+    pub settings: Settings,
+    /// Their origin.
+    pub sources: RawSources,
     pub(crate) machine_id: Option<u64>,
-    /// Whether a reload passes its settings through [`restrict`](super::compat::restrict).
-    pub(crate) is_restricted: bool,
 }
 
 impl Setup {
@@ -31,17 +30,14 @@ impl Setup {
             is_embedded: *is_embedded,
             ..Settings::parse(&enrollment.apply(merged), facts)?
         };
-        Ok(Setup { settings, sources, machine_id, is_restricted: false })
+        Ok(Setup { settings, sources, machine_id })
     }
+}
 
-    /// Origin of the settings.
-    pub fn sources(&self) -> &RawSources {
-        &self.sources
-    }
-
-    /// How log lines are printed.
-    pub fn log_format(&self) -> LogFormat {
-        self.settings.log_format
+/// Settings that were built by hand have no sources.
+impl From<Settings> for Setup {
+    fn from(settings: Settings) -> Setup {
+        Setup { settings, sources: RawSources::default(), machine_id: None }
     }
 }
 
@@ -56,8 +52,6 @@ pub struct RawSources {
     pub merged: RawConfig,
     /// The files that the binary has started with. `villein config` decodes them again, because their text is their smallest form.
     pub files: Vec<ConfigFile>,
-    /// As in [`MergedSources`]. It only orders the keys in a recording, and may be empty.
-    pub entry_files: SortedMap<String, usize>,
     /// What `init` or a join token adds. It is not part of `merged`, which a reload compares with the files.
     pub enrollment: Enrollment,
     /// Whether the driver is the `villein` binary, which can restart itself and run a replica.
@@ -69,8 +63,8 @@ pub struct RawSources {
 impl RawSources {
     /// Merges these files and the flags into `merged`. Returns the warnings; `Err` is the message for the operator.
     pub fn read(&mut self, files: &[ConfigFile]) -> Result<Vec<String>, String> {
-        let MergedSources { file, warnings, entry_files } = merge(files, &self.flags)?;
-        (self.merged, self.entry_files) = (file, entry_files);
+        let MergedSources { file, warnings } = merge(files, &self.flags)?;
+        self.merged = file;
         if self.is_binary {
             self.files = files.to_vec();
         }

@@ -1,4 +1,4 @@
-//! Tests that follow keys which the frozen types lack from the files to the start, a reload and a recording.
+//! Tests that follow keys from the files to the start and to a reload.
 
 use super::decoder::decode;
 use super::diagnostic::key_errors;
@@ -6,16 +6,15 @@ use super::entry::duty::{self, LeaseScope};
 use super::raw::{RawConfig, RawDuty, Record, Setting, Slot, all_settings};
 use super::reload::Reloader;
 use super::setup::{RawSources, Setup};
-use super::{File, HostFacts, LEASE_TIME, RecordedConfig, Settings, Sources, settings};
+use super::{HostFacts, LEASE_TIME, Settings};
 use crate::cx::testing;
 use crate::io::ConfigFile;
 use std::collections::BTreeSet;
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
 
 const PLAIN: &str = r#"{"lease_voters": ["n"], "services": [{"name": "a", "port": 1}]}"#;
-const LATER: &str =
+const FURTHER: &str =
     r#"{"docker": true, "consul_addr": ["x:1"], "services": [{"name": "b", "port": 2, "successes": 7}]}"#;
 
 fn files(texts: &[&str]) -> Vec<ConfigFile> {
@@ -37,13 +36,13 @@ fn flags() -> RawConfig {
 }
 
 fn reload_error(text: &str) -> Option<String> {
-    let mut reloader = Reloader::new(RawSources::default(), false);
-    reloader.plan(&files(&[text]), &Settings::new(testing::config()), &Tags::new()).err()
+    let mut reloader = Reloader::new(RawSources::default());
+    reloader.plan(&files(&[text]), &testing::config(), &Tags::new()).err()
 }
 
 #[test]
-fn later_keys_merge_like_frozen_ones() {
-    let merged = read(&[PLAIN, LATER], flags()).merged;
+fn files_and_flags_are_merged() {
+    let merged = read(&[PLAIN, FURTHER], flags()).merged;
     assert_eq!(merged.docker, Some("/s".into()));
     assert_eq!(merged.consul_addr, ["x:1".into(), "y:2".into()] as [Text; 2]);
     assert_eq!([0, 1].map(|index| merged.services[index].successes), [None, Some(7)]);
@@ -74,45 +73,52 @@ fn start_reports_services_last_and_reload_before_exec() {
 }
 
 #[test]
-fn reload_applies_later_keys_unless_restricted() {
-    let current = Settings::new(testing::config());
-    let plan = |is_restricted| {
-        let mut reloader = Reloader::new(RawSources::default(), is_restricted);
-        reloader.plan(&files(&[PLAIN, LATER]), &current, &Tags::new()).expect("the files are valid")
-    };
-    let (full, restricted) = (plan(false), plan(true));
-    assert_eq!(full.dynamic.services[0], restricted.dynamic.services[0]);
-    assert_eq!([&full, &restricted].map(|plan| plan.dynamic.services[1].checks[0].successes), [7, 1]);
-    assert_eq!(full.warnings, ["restart the agent to apply these settings: lease_voters, consul_addr"]);
-    assert!(restricted.warnings[0].ends_with("ignores them: consul_addr, docker, services[1].successes"));
-    assert_eq!(settings::merge(&files(&[PLAIN]), &File::default()).map(|merged| merged.warnings), Ok(vec![]));
+fn reload_applies_entries_and_names_what_needs_a_restart() {
+    let mut reloader = Reloader::new(RawSources::default());
+    let plan = reloader
+        .plan(&files(&[PLAIN, FURTHER]), &testing::config(), &Tags::new())
+        .expect("the files are valid");
+    assert_eq!(plan.dynamic.services[1].checks[0].successes, 7);
+    assert_eq!(plan.warnings, ["restart the agent to apply these settings: consul_addr, lease_voters"]);
 }
 
 #[test]
-fn released_interface_never_drops_required_signatures() {
-    let text = r#"{"exec": {"allow": ["id"], "require_signature": true}}"#;
-    let merged = settings::merge(&files(&[text]), &File::default()).expect("the file is valid");
-    assert!(merged.file.exec_allow.is_empty());
-    assert!(super::decode::decode(text.as_bytes()).is_err());
+fn defaults_are_as_they_are_shown() {
+    let parsed = |file: &RawConfig| format!("{:?}", Settings::parse(file, facts()).expect("it is valid"));
+    let plain = parsed(&RawConfig::default());
+    assert_ne!(parsed(&RawConfig { profile: Some("wan".into()), ..RawConfig::default() }), plain);
+
+    let mut seen = 0;
+    for (setting, slot) in RawConfig::default().places() {
+        // Other defaults are described in words.
+        if setting.default.is_empty() || setting.default.contains(' ') {
+            continue;
+        }
+        let value = match slot {
+            Slot::Flag(_) | Slot::Switch(_) | Slot::Number(_) | Slot::Positive(_) => {
+                setting.default.to_owned()
+            }
+            _ => format!("\"{}\"", setting.default),
+        };
+        let text = match setting.key.split_once('.') {
+            Some((object, key)) => format!("{{\"{object}\": {{\"{key}\": {value}}}}}"),
+            None => format!("{{\"{}\": {value}}}", setting.key),
+        };
+        let file = decode(text.as_bytes()).expect("it can be written into a file").file;
+        assert_eq!(parsed(&file), plain, "{}", setting.key);
+        seen += 1;
+    }
+    assert!(seen > 30, "{seen}");
 }
 
 #[test]
-fn released_interface_never_keeps_the_allowlist_without_its_keys() {
-    let keys = r#"{"exec": {"authorized_keys": "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIP09gKk7UzowcHCBqbyWE6QaTjRF1jfVaO/KLjrDnARv a, b"}}"#;
-    let files = files(&[r#"{"exec": {"allow": ["id"]}}"#, keys]);
-    let reloaded = |is_restricted| {
-        let mut reloader = Reloader::new(RawSources::default(), is_restricted);
-        let plan = reloader.plan(&files, &Settings::new(testing::config()), &Tags::new());
-        let exec = plan.expect("the files are valid").dynamic.exec;
-        (exec.is_on(), exec.keys.len())
-    };
-    assert_eq!([false, true].map(reloaded), [(true, 1), (false, 0)]);
-    let merged = settings::merge(&files, &File::default()).expect("the files are valid");
-    assert!(
-        merged.file.exec_allow.is_empty() && merged.warnings[1].starts_with("remote execution is disabled")
-    );
-    let error = super::decode::decode(keys.as_bytes()).expect_err("the key cannot be dropped");
-    assert!(error.to_string().contains("cannot verify signatures"), "{error}");
+fn fields_are_named_like_their_keys() {
+    let shown = format!("{:#?}", RawConfig::default());
+    for (setting, slot) in RawConfig::default().places() {
+        let suffix = if matches!(slot, Slot::Duration(_)) { "_ns" } else { "" };
+        let field = format!("    {}{suffix}: ", setting.key.replace('.', "_"));
+        assert!(shown.contains(&field), "{}", setting.key);
+    }
 }
 
 #[test]
@@ -134,22 +140,6 @@ fn every_key_of_a_duty_changes_its_fingerprint() {
     let fingerprints: BTreeSet<u64> =
         duty::rules(&duties, scope).iter().map(|rule| rule.fingerprint).collect();
     assert_eq!(fingerprints.len(), duties.len());
-}
-
-#[test]
-fn recording_holds_only_the_later_keys_that_are_set() {
-    let bytes =
-        |recorded: RecordedConfig| postcard::to_extend(&recorded, Vec::new()).expect("it can be encoded");
-    let sources = read(&[PLAIN], RawConfig::default());
-    let frozen = Sources { merged: File::from(&sources.merged), ..Sources::default() };
-    let plain = bytes(sources.record(facts(), None));
-    assert_eq!(plain, bytes(RecordedConfig::new(&frozen, facts())));
-    assert!(!String::from_utf8_lossy(&plain).contains("consul_addr"));
-
-    let sources = read(&[PLAIN, LATER], flags());
-    let restored = Setup::from_recorded(sources.record(facts(), Some(3))).expect("all keys are known");
-    assert_eq!(restored.sources, RawSources { entry_files: SortedMap::new(), ..sources });
-    assert_eq!(restored.machine_id, Some(3));
 }
 
 #[test]

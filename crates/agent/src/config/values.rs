@@ -536,8 +536,7 @@ mod tests {
     use super::*;
     use crate::config::entry::handler::HandlerSpec;
     use crate::config::merge::merge;
-    use crate::config::settings::agent;
-    use crate::config::{Config, Machine};
+    use crate::config::{HostFacts, Machine, Settings};
     use std::net::{IpAddr, Ipv4Addr};
     use villein_core::member::WireAddr;
     use villein_core::text::Secret;
@@ -574,8 +573,6 @@ mod tests {
         // The defaults are defined in one place: an empty file changes none of them.
         let same = node(&file, plain()).expect("the defaults are right");
         assert_eq!(format!("{same:?}"), format!("{:?}", plain()));
-        let (ours, theirs) = (agent(&(&file).into(), plain(), machine()), Config::new(plain(), machine()));
-        assert_eq!(format!("{ours:?}"), format!("{theirs:?}"));
     }
 
     #[test]
@@ -657,23 +654,27 @@ mod tests {
             dns_addr: text("x:2"),
             ..RawConfig::default()
         };
-        let expected = Config {
+        let expected = Settings {
             profile_name: "local".to_owned(),
-            rpc_auth: Secret::from("t"),
             start_join: vec!["a".to_owned()],
             retry_join: vec!["b".to_owned()],
             retry_interval: LEAST,
             retry_max: u32::MAX,
             replay_on_join: true,
-            leave_on_terminate: true,
-            skip_leave_on_interrupt: true,
             tags_file: Some("t".into()),
             keyring_file: Some("k".into()),
             metric_sinks: vec![Sink::Statsd],
-            dns_domain: Some("cluster.internal".to_owned()),
-            ..Config::new(plain(), machine())
-        };
-        assert_eq!(format!("{:?}", agent(&(&file).into(), plain(), machine())), format!("{expected:?}"));
+            dns_zone: Domain::parse("cluster.internal").ok(),
+            ..Settings::new(plain(), machine())
+        }
+        .with(|dynamic| {
+            dynamic.rpc_auth = Secret::from("t");
+            dynamic.leave_on_terminate = true;
+            dynamic.skip_leave_on_interrupt = true;
+        });
+        let facts = HostFacts::new((plain().addr.ip(), 7946).into(), machine());
+        let parsed = Settings::parse(&file, facts).expect("everything is right");
+        assert_eq!(format!("{:?}", Settings { node: plain(), ..parsed }), format!("{expected:?}"));
     }
 
     #[test]

@@ -324,7 +324,7 @@ pub(crate) fn level_named(name: &str) -> Option<Level> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Config, Machine};
+    use crate::config::Machine;
     use crate::io::Action;
     use crate::limits::{BURST_LINES, LOSS_INTERVAL};
     use std::net::{IpAddr, Ipv4Addr};
@@ -335,10 +335,11 @@ mod tests {
         Clock { now: Instant::ORIGIN, unix_seconds, offset_seconds }
     }
 
-    fn config(log_level: Level) -> Config {
+    fn config(log_level: Level) -> Settings {
         let addr = WireAddr::from_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
         let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 1, pid: 4711 };
-        Config { log_level, ..Config::new(NodeConfig::new("a".into(), addr, 7946), machine) }
+        Settings::new(NodeConfig::new("a".into(), addr, 7946), machine)
+            .with(|dynamic| dynamic.log_level = log_level)
     }
 
     fn printed(out: &Outbox) -> String {
@@ -369,7 +370,7 @@ mod tests {
 
     #[test]
     fn console_prints_the_backlog_when_it_opens() {
-        let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Info))), Outbox::new());
+        let (mut log, mut out) = (Log::new(&config(Level::Info)), Outbox::new());
         log.write(clock(0, 0), (Level::Info, "agent"), "one", None, &mut out);
         log.write(clock(0, 0), (Level::Debug, "agent"), "hidden", None, &mut out);
         assert!(out.is_empty());
@@ -386,7 +387,7 @@ mod tests {
     fn early_lines_are_printed_or_counted_as_dropped() {
         let line = "x".repeat(LOG_LINE_BYTES);
         for (count, missing) in [(LOG_BACKLOG / LOG_LINE_BYTES, false), (2 * LOG_LINES, true)] {
-            let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Info))), Outbox::new());
+            let (mut log, mut out) = (Log::new(&config(Level::Info)), Outbox::new());
             for number in 0..count {
                 log.write(clock(0, 0), (Level::Info, "agent"), &format!("{number}{line}"), None, &mut out);
                 log.forget(u64::MAX);
@@ -403,7 +404,7 @@ mod tests {
 
     #[test]
     fn the_last_lines_are_kept_by_number() {
-        let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Err))), Outbox::new());
+        let (mut log, mut out) = (Log::new(&config(Level::Err)), Outbox::new());
         for number in 0..LOG_LINES as u64 + 3 {
             log.write(clock(0, 0), (Level::Trace, "agent"), &number.to_string(), None, &mut out);
         }
@@ -422,7 +423,7 @@ mod tests {
 
     #[test]
     fn long_lines_are_cut_between_characters() {
-        let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Err))), Outbox::new());
+        let (mut log, mut out) = (Log::new(&config(Level::Err)), Outbox::new());
         log.write(clock(0, 0), (Level::Info, "agent"), &"\u{e9}".repeat(LOG_LINE_BYTES), None, &mut out);
         let kept = log.line(0).unwrap().text.len();
         assert!(kept <= LOG_LINE_BYTES + 40 && kept > LOG_LINE_BYTES - 2, "{kept}");
@@ -430,8 +431,8 @@ mod tests {
 
     #[test]
     fn json_format_writes_one_object_per_line() {
-        let config = Config { log_format: LogFormat::Json, ..config(Level::Info) };
-        let (mut log, mut out) = (Log::new(&Settings::new(config)), Outbox::new());
+        let config = Settings { log_format: LogFormat::Json, ..config(Level::Info) };
+        let (mut log, mut out) = (Log::new(&config), Outbox::new());
         log.open_console(&mut out);
         log.write(clock(0, -5400), (Level::Warn, "agent.ipc"), "say \"no\"\n\tand: why", None, &mut out);
         assert_eq!(
@@ -445,8 +446,8 @@ mod tests {
 
     #[test]
     fn journald_lines_carry_their_level() {
-        let config = Config { journal: true, ..config(Level::Trace) };
-        let (mut log, mut out) = (Log::new(&Settings::new(config)), Outbox::new());
+        let config = Settings { journal: true, ..config(Level::Trace) };
+        let (mut log, mut out) = (Log::new(&config), Outbox::new());
         log.write(clock(0, 0), (Level::Warn, "agent"), "early", None, &mut out);
         log.open_console(&mut out);
         for level in [Level::Trace, Level::Debug, Level::Info, Level::Err] {
@@ -469,8 +470,8 @@ mod tests {
     #[test]
     fn json_lines_are_unchanged_for_journald() {
         let texts = [false, true].map(|journal| {
-            let config = Config { log_format: LogFormat::Json, journal, ..config(Level::Info) };
-            let (mut log, mut out) = (Log::new(&Settings::new(config)), Outbox::new());
+            let config = Settings { log_format: LogFormat::Json, journal, ..config(Level::Info) };
+            let (mut log, mut out) = (Log::new(&config), Outbox::new());
             log.open_console(&mut out);
             log.write(clock(0, 0), (Level::Err, "agent"), "one\ntwo", None, &mut out);
             printed(&out)
@@ -481,8 +482,8 @@ mod tests {
 
     #[test]
     fn syslog_gets_what_the_console_shows_at_once() {
-        let config = Config { syslog: Some(Facility(16)), journal: true, ..config(Level::Info) };
-        let (mut log, mut out) = (Log::new(&Settings::new(config)), Outbox::new());
+        let config = Settings { syslog: Some(Facility(16)), journal: true, ..config(Level::Info) };
+        let (mut log, mut out) = (Log::new(&config), Outbox::new());
         let levels = [Level::Trace, Level::Debug, Level::Info, Level::Warn, Level::Err];
         for level in levels {
             log.write(clock(1_795_380_331, 0), (level, "agent"), "x", None, &mut out);
@@ -506,7 +507,7 @@ mod tests {
 
     #[test]
     fn a_line_that_repeats_is_folded() {
-        let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Info))), Outbox::new());
+        let (mut log, mut out) = (Log::new(&config(Level::Info)), Outbox::new());
         log.open_console(&mut out);
         let at = |now: Instant| Clock { now, ..clock(0, 0) };
         let again = |log: &mut Log, out: &mut Outbox, count: u32| {
@@ -531,7 +532,7 @@ mod tests {
 
     #[test]
     fn shutdown_reports_suppressed_lines() {
-        let (mut log, mut out) = (Log::new(&Settings::new(config(Level::Info))), Outbox::new());
+        let (mut log, mut out) = (Log::new(&config(Level::Info)), Outbox::new());
         log.open_console(&mut out);
         let speaker = (Level::Info, "agent");
         for _ in 0..BURST_LINES + 2 {

@@ -7,7 +7,6 @@
 pub(crate) mod announced_prefixes;
 pub(crate) mod broadcast;
 pub(crate) mod buffers;
-pub(crate) mod capabilities;
 pub(crate) mod child;
 pub(crate) mod counters;
 pub(crate) mod effect;
@@ -28,7 +27,6 @@ pub(crate) mod throttle;
 
 use self::announced_prefixes::AnnouncedPrefixes;
 use self::buffers::Buffers;
-use self::capabilities::Capabilities;
 use self::counters::Counters;
 use self::effect::{Effect, ReplyTo};
 use self::file_stamps::FileStamps;
@@ -65,7 +63,6 @@ use villein_core::time::{Duration, Instant};
 pub(crate) struct Cx<'a> {
     pub(crate) clock: Clock,
     pub(crate) settings: &'a Settings,
-    pub(crate) capabilities: Capabilities,
     pub(crate) node: &'a Node,
     /// Why the member list may be wrong.
     pub(crate) stale: Option<StaleReason>,

@@ -7,7 +7,7 @@
 use super::Cx;
 use super::ids::FileOwner;
 use crate::config::Settings;
-use crate::io::inner::Tail;
+use crate::io::Tail;
 use crate::io::{Contents, FileContents, FileId, FileOp};
 use crate::limits::{APPENDED_BYTES, RECORDS_WRITE_RATE, WRITABLE_RETRY};
 use crate::text::escape;
@@ -186,7 +186,7 @@ impl StateFile {
     pub(crate) fn can_append(self, cx: &Cx<'_>) -> bool {
         let extent = cx.state_files.slots.get(&self).and_then(|slot| slot.extent);
         let has_room = extent.is_some_and(|extent| extent.appended < extent.written.max(APPENDED_BYTES));
-        has_room && self.is_at_rest(cx) && cx.capabilities.all_actions
+        has_room && self.is_at_rest(cx)
     }
 
     /// Adds bytes to the file. If that fails, it is not repeated, and the owner must write the file whole.
@@ -398,8 +398,7 @@ fn hash(contents: Option<&[u8]>) -> u64 {
 mod tests {
     use super::*;
     use crate::cx::testing::{TestCx, config};
-    use crate::io::inner::Action;
-    use crate::io::outbox::all_actions;
+    use crate::io::Action;
 
     const FILE: StateFile = StateFile::Members;
     const OK: &Result<Option<FileContents>, &str> = &Ok(None);
@@ -421,7 +420,7 @@ mod tests {
             Action::AppendFile { tail, .. } => Some(format!("at {}", tail.offset)),
             _ => None,
         };
-        all_actions(&test.out).filter_map(shown).collect()
+        test.out.actions().filter_map(shown).collect()
     }
 
     fn finish<'a>(result: &'a Result<Option<FileContents>, &str>, test: &mut TestCx) -> Outcome<'a> {

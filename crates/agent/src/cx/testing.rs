@@ -3,7 +3,6 @@
 use super::Cx;
 use super::announced_prefixes::AnnouncedPrefixes;
 use super::buffers::Buffers;
-use super::capabilities::Capabilities;
 use super::counters::Counters;
 use super::effect::Effect;
 use super::faults::Faults;
@@ -16,8 +15,7 @@ use super::state_file::StateFiles;
 use super::telemetry::Telemetry;
 use crate::config::decoder::decode;
 use crate::config::entry::{check, entries, service};
-use crate::config::setup::Setup;
-use crate::config::{Config, Machine, Settings};
+use crate::config::{Dynamic, File, HostFacts, Machine, Settings};
 use crate::io::{Action, ChildId, Clock, Conn, Outbox, Spawn};
 use crate::model::leaders::Leaders;
 use crate::model::service::Services;
@@ -58,18 +56,22 @@ pub(crate) struct TestCx {
 }
 
 /// Default settings of a node `n` on 127.0.0.1.
-pub(crate) fn config() -> Config {
+pub(crate) fn config() -> Settings {
     let addr = WireAddr::from_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
-    Config::new(NodeConfig::new("n".into(), addr, 7946), machine)
+    Settings::new(NodeConfig::new("n".into(), addr, 7946), machine)
+}
+
+/// The settings of that node with this file. The keys of the node itself have no effect.
+pub(crate) fn configured(file: File) -> Settings {
+    let Settings { node, machine, .. } = config();
+    let facts = HostFacts::new((node.addr.ip(), node.port).into(), machine);
+    let file = File { node_name: Some(node.name.clone()), ..file };
+    Settings { node, ..Settings::parse(&file, facts).expect("the values are valid") }
 }
 
 impl TestCx {
-    pub(crate) fn new(config: Config) -> TestCx {
-        TestCx::of(Settings::new(config))
-    }
-
-    pub(crate) fn of(settings: Settings) -> TestCx {
+    pub(crate) fn new(settings: Settings) -> TestCx {
         let (mut log, mut out) = (Log::new(&settings), Outbox::new());
         log.open_console(&mut out);
         TestCx {
@@ -99,7 +101,6 @@ impl TestCx {
         Cx {
             clock: self.clock,
             settings: &self.settings,
-            capabilities: Capabilities::ALL,
             node: &self.node,
             stale: None,
             incomplete: None,
@@ -156,19 +157,19 @@ impl TestCx {
 }
 
 impl Settings {
-    /// The settings of a configuration that was built by hand.
-    pub(crate) fn new(config: Config) -> Settings {
-        Setup::from_config(config).settings
+    /// Changes some of the settings that a reload replaces.
+    pub(crate) fn with(mut self, change: impl FnOnce(&mut Dynamic)) -> Settings {
+        change(&mut self.dynamic);
+        self
     }
 
-    /// The settings of [`config`], with the services, checks and handlers, and the keys of this file that [`Config`] does not have.
+    /// The same as [`configured`], for the text of a file. Invalid services and checks are left out.
     pub(crate) fn of_json(json: &str) -> Settings {
         let mut file = decode(json.as_bytes()).expect("the configuration is valid").file;
         let (services, checks) = (std::mem::take(&mut file.services), std::mem::take(&mut file.checks));
-        let mut settings = Setup::from_config_and(config(), &file).expect("the values are valid").settings;
+        let mut settings = configured(file);
         settings.dynamic.services = entries(&services, service::parse).parsed;
         settings.dynamic.checks = entries(&checks, check::parse).parsed;
-        settings.dynamic.handlers = crate::config::values::handlers(&file).expect("the handlers are valid");
         settings
     }
 }

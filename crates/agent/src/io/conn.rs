@@ -37,8 +37,7 @@ pub enum ConnEvent<'a> {
     /// The connection could not be made, or broke. Holds the operating system's error text in lower case. This is the
     /// last event.
     Failed(&'a str),
-    /// The driver accepted the connection of an RPC client. This is the first event of such a connection; recordings of
-    /// releases up to 0.2.0 have [`Accepted`](ConnEvent::Accepted) there.
+    /// The driver accepted the connection of an RPC client. This is the first event of such a connection.
     Client {
         /// Address of the client; `0.0.0.0:0` on a Unix socket.
         from: SocketAddr,

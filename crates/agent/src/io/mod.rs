@@ -4,10 +4,11 @@
 //! the actions to perform, in order. The agent has no other connection with the outside, so a recording of its inputs
 //! is enough to replay it.
 
+mod action;
 pub(crate) mod conn;
 mod file;
 pub(crate) mod http_response;
-pub(crate) mod inner;
+mod input;
 pub(crate) mod mounts;
 pub(crate) mod outbox;
 pub(crate) mod ownership;
@@ -16,19 +17,15 @@ pub(crate) mod probe;
 mod process_env;
 mod program;
 pub(crate) mod secret_files;
-mod table;
 pub(crate) mod tls;
 
+pub use self::action::{Action, Overwrite, SyncTarget, Tail};
 pub use self::conn::{Caller, Conn, ConnEvent, ConnOp};
-#[doc(hidden)] // Its name in release 0.2.0.
-pub use self::file::FileContents as Held;
 pub use self::file::{Contents, FileContents, FileOp, OwnedFileOp};
-pub use self::inner::frozen::{Action, Input};
+pub use self::input::Input;
 pub use self::outbox::Outbox;
 pub(crate) use self::probe::{Aliases, GrpcCall, UrlProbe, is_link_local};
 pub use self::probe::{PROBE_ANSWER, Probe};
-#[doc(hidden)] // Its name in release 0.3.0.
-pub use self::process_env::ProcessEnv as Surroundings;
 pub use self::process_env::{ProcessEnv, Service, ServiceState};
 pub use self::program::{PROGRAM_OUTPUT, Printed, Program};
 

@@ -1,8 +1,8 @@
 //! Actions that one input causes, in order. Their bytes are in one buffer, which is reused.
 
-use super::inner::{Action, SyncTarget, Tail};
 use super::ownership::Ownership;
 use super::secret_files::SecretFiles;
+use super::{Action, SyncTarget, Tail};
 use super::{
     ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, OwnedFileOp, Probe, Process,
     Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp,
@@ -59,7 +59,7 @@ enum Entry {
     AppendFile(FileId, PathBuf, Box<Tail>),
     FileAs(FileId, PathBuf, Box<(OwnedFileOp, Ownership)>),
     FindMounts(Vec<Vec<u8>>),
-    OverwriteFile(FileId, PathBuf, Box<super::inner::Overwrite>),
+    OverwriteFile(FileId, PathBuf, Box<super::Overwrite>),
     WriteReplica(Vec<u8>),
     ProbeUrl(ChildId, Box<super::UrlProbe>),
 }
@@ -68,6 +68,11 @@ impl Outbox {
     /// Creates an empty outbox.
     pub fn new() -> Outbox {
         Outbox::default()
+    }
+
+    /// The actions, in order.
+    pub fn actions(&self) -> impl Iterator<Item = Action<'_>> {
+        self.entries.iter().map(|entry| self.action(entry))
     }
 
     fn action<'a>(&'a self, entry: &'a Entry) -> Action<'a> {
@@ -277,7 +282,7 @@ impl Outbox {
         self.entries.push(Entry::FileAs(id, path, (OwnedFileOp::of(op), ownership).into()));
     }
 
-    pub(crate) fn overwrite_file(&mut self, id: FileId, path: PathBuf, change: super::inner::Overwrite) {
+    pub(crate) fn overwrite_file(&mut self, id: FileId, path: PathBuf, change: super::Overwrite) {
         self.entries.push(Entry::OverwriteFile(id, path, change.into()));
     }
 
@@ -325,15 +330,6 @@ impl Outbox {
         self.entries.push(Entry::Plain(Action::UnixClose(id)));
     }
 
-    /// Removes the actions of the present part that `is_kept` rejects.
-    pub(crate) fn retain(&mut self, is_kept: impl Fn(Action<'_>) -> bool) {
-        for entry in self.entries.split_off(self.complete) {
-            if is_kept(self.action(&entry)) {
-                self.entries.push(entry);
-            }
-        }
-    }
-
     fn at(&self, range: &Range<usize>) -> &[u8] {
         &self.bytes[range.clone()]
     }
@@ -345,15 +341,10 @@ impl Outbox {
     }
 }
 
-/// The actions, in order.
-pub fn all_actions(outbox: &Outbox) -> impl Iterator<Item = Action<'_>> {
-    outbox.entries.iter().map(|entry| outbox.action(entry))
-}
-
 /// Shows the actions and not the buffer, which also contains the bytes of secret files.
 impl fmt::Debug for Outbox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(all_actions(self)).finish()
+        f.debug_list().entries(self.actions()).finish()
     }
 }
 
@@ -372,7 +363,8 @@ mod tests {
         out.write(one, b"e");
         out.begin_part();
         out.write(one, b"f");
-        let writes: Vec<_> = all_actions(&out)
+        let writes: Vec<_> = out
+            .actions()
             .filter_map(|action| match action {
                 Action::Conn { conn, op: ConnOp::Write(bytes) } => Some((conn, bytes.to_vec())),
                 _ => None,

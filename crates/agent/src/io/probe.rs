@@ -18,7 +18,6 @@ pub(crate) const PROBE_REFUSED: &str = "connection refused";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Probe {
     /// Connect over TCP. If there is a request, send it, read the whole response, and report its final status line.
-    /// A driver that reports the first line at once works too, but misjudges interim and incomplete responses.
     Connect {
         /// Name or address.
         host: String,
@@ -28,11 +27,6 @@ pub enum Probe {
         request: String,
         /// Time for all of it.
         longest: Duration,
-    },
-    /// Report the addresses of this host at which something listens at a port, a line each.
-    Listeners {
-        /// Port of TCP or UDP.
-        port: u16,
     },
 }
 

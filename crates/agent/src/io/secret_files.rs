@@ -13,22 +13,15 @@ pub struct SecretFiles {
     pub private: Vec<Vec<u8>>,
 }
 
-/// The result for [`SecretFiles`]. Files that are protected or do not exist are in neither list.
+/// The result for [`SecretFiles`]. Files that are protected or do not exist are in no list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ExposedFiles {
+pub struct InspectedFiles {
     /// The request that this answers.
     pub id: u64,
     /// The files that every user can read.
     pub readable: Vec<Vec<u8>>,
     /// The paths that could not be inspected, each with the reason.
     pub failed: Vec<(Vec<u8>, String)>,
-}
-
-/// The same result, with what release 0.8 has added. Recordings fix the form of [`ExposedFiles`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct InspectedFiles {
-    /// The files with secrets.
-    pub exposed: ExposedFiles,
     /// The files and directories through which every user can change the configuration.
     pub writable: Vec<Vec<u8>>,
 }

@@ -12,11 +12,11 @@ pub(crate) const LABEL: usize = 63;
 
 /// A domain, in lower case.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Domain(Vec<Box<[u8]>>);
+pub struct Domain(Vec<Box<[u8]>>);
 
 impl Domain {
     /// Reads a domain, with or without a dot at its end. `Err` says what is wrong with it.
-    pub(crate) fn parse(text: &str) -> Result<Domain, String> {
+    pub fn parse(text: &str) -> Result<Domain, String> {
         let text = text.trim();
         let plain = text.strip_suffix('.').unwrap_or(text).to_lowercase();
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');

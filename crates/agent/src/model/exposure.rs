@@ -9,7 +9,7 @@ use villein_sorted::internal::StableSort;
 
 /// The kinds of findings that this release reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     GossipUnencrypted,
     ExecUnsigned,
     TokenInClear,

@@ -63,7 +63,7 @@ impl CatalogFile {
 
         match input {
             Input::Restore => {
-                self.is_reading = StateFile::Catalog.open(cx.capabilities.catalog, cx);
+                self.is_reading = StateFile::Catalog.open(true, cx);
             }
             Input::Tick if self.due.is_some_and(|at| at <= now) && !events.has_backlog() => {
                 self.is_blocked = events.unsaved.must_wait || !StateFile::Catalog.is_at_rest(cx);

@@ -113,7 +113,7 @@ impl Departures {
         match input {
             Input::Restore => {
                 self.established_at = cx.clock.now + SERVICE_MISSED;
-                StateFile::Departures.open(cx.capabilities.catalog, cx);
+                StateFile::Departures.open(true, cx);
             }
             Input::Tick if self.write_deadline().is_some_and(|due| due <= cx.clock.now) => self.save(cx),
             // The next run measures its downtime from the time in the file.

@@ -38,10 +38,7 @@ impl OwnList {
         }
 
         let (list, left_out) = self.assemble(self.instances.as_ref()?, cx);
-        // An agent without a catalog has no list, and nothing that would read its markers.
-        if cx.capabilities.catalog {
-            self.left_out = left_out;
-        }
+        self.left_out = left_out;
 
         if self.published.as_ref() == Some(&list) {
             return None;
@@ -66,7 +63,7 @@ impl OwnList {
                 continue;
             }
 
-            if (size + Size::of(&entry)).fits(cx.capabilities.catalog_room()) {
+            if (size + Size::of(&entry)).fits(Size::HOST) {
                 size = size + Size::of(&entry);
                 markers.push(entry);
             } else {

@@ -7,7 +7,7 @@
 
 use crate::cx::Cx;
 use crate::features::handlers;
-use crate::io::inner::SyncTarget;
+use crate::io::SyncTarget;
 use crate::limits::DEPARTURE_SYNC_DELAY;
 use villein_core::time::Instant;
 
@@ -25,10 +25,8 @@ pub(crate) struct QueuedDepartures {
 impl QueuedDepartures {
     /// Takes note of an event with `gone` that handlers have been given.
     pub(crate) fn on_reported(&mut self, cx: &Cx<'_>) {
-        if cx.capabilities.all_actions {
-            self.reported += 1;
-            self.sync_at.get_or_insert(cx.clock.now + DEPARTURE_SYNC_DELAY);
-        }
+        self.reported += 1;
+        self.sync_at.get_or_insert(cx.clock.now + DEPARTURE_SYNC_DELAY);
     }
 
     pub(crate) fn are_safe(&self) -> bool {

@@ -6,7 +6,6 @@
 
 use super::Input;
 use crate::cx::Cx;
-use crate::cx::capabilities::Capabilities;
 use crate::cx::effect::Effect;
 use crate::cx::faults::FailedFile;
 use crate::cx::request::{RequestId, Response};
@@ -46,7 +45,7 @@ struct Client {
 impl StoredChanges {
     /// Takes note of a change that the node has recorded.
     pub(crate) fn on_change(&mut self, cx: &Cx<'_>) {
-        if cx.settings.snapshot_path.is_some() && cx.capabilities == Capabilities::ALL {
+        if cx.settings.snapshot_path.is_some() {
             self.changes += 1;
         }
     }

@@ -126,8 +126,7 @@ mod tests {
     use super::*;
     use crate::config::Settings;
     use crate::cx::testing::TestCx;
-    use crate::io::inner::Action;
-    use crate::io::outbox::all_actions;
+    use crate::io::Action;
     use crate::limits::STEP_OVERDUE;
     use crate::model::problem::Code;
     use crate::problems::host::tls as tls_problems;
@@ -135,7 +134,7 @@ mod tests {
     fn started() -> (TlsListeners, TestCx) {
         let json =
             r#"{"http_addr": [":1"], "tls": [{"address": ":1", "cert_file": "/c", "key_file": "/k"}]}"#;
-        let (mut tls, mut test) = (TlsListeners::default(), TestCx::of(Settings::of_json(json)));
+        let (mut tls, mut test) = (TlsListeners::default(), TestCx::new(Settings::of_json(json)));
         assert!(reads(&mut tls, Input::Start, &mut test));
         (tls, test)
     }
@@ -143,7 +142,7 @@ mod tests {
     fn reads(tls: &mut TlsListeners, input: Input, test: &mut TestCx) -> bool {
         test.out.clear();
         tls.handle(input, &mut test.cx());
-        all_actions(&test.out).any(|action| matches!(action, Action::LoadTls(_)))
+        test.out.actions().any(|action| matches!(action, Action::LoadTls(_)))
     }
 
     fn code(tls: &TlsListeners, test: &TestCx) -> Option<Code> {

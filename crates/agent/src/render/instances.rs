@@ -12,19 +12,19 @@ use villein_sorted::internal::SortedMap;
 
 /// One instance of a service, as a listing shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Row {
+pub(crate) struct Row {
     /// Name of the service.
-    pub service: String,
+    pub(crate) service: String,
     /// Name of the host.
-    pub host: Text,
+    pub(crate) host: Text,
     /// Its address, which is usually that of the host, and its port.
-    pub addr: SocketAddr,
+    pub(crate) addr: SocketAddr,
     /// Tags of the host, with those of the service on top.
-    pub tags: Tags,
+    pub(crate) tags: Tags,
     /// `well`, `ill`, `starting`, `drained`, `out`, `failed` or `gone`.
-    pub state: &'static str,
+    pub(crate) state: &'static str,
     /// Why it gets no traffic; empty if it is healthy.
-    pub why: String,
+    pub(crate) why: String,
 }
 
 impl Row {

@@ -108,7 +108,7 @@ mod tests {
         let filter = MemberFilter { status: "alive".into(), ..MemberFilter::default() };
         let choice = Choice::new(&filter, service.map(Into::into).as_ref()).expect("it is valid");
         let form = Form::Template(Template { name: "t".to_owned(), text: text.to_owned() });
-        let mut chosen = choice.of(&form, &members, |_| None);
+        let mut chosen = crate::render::tests::chosen(&choice, &form, &members);
         let services = Services::of_records(&members, &Lists::default());
         let kept = instances(&Names::all(), &choice, &form, &chosen, &members, &services);
         assert!(service.is_none() || kept.keys().all(|name| name.is("web")), "{kept:?}");

@@ -109,8 +109,17 @@ pub(super) fn json(value: &serde_json::Value) -> Vec<u8> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use super::Host;
+    use super::selector::{Choice, Chosen, choose};
+    use super::{Form, Host};
+    use crate::model::service::Services;
     use std::net::IpAddr;
+    use villein_core::internal::catalog::Lists;
+    use villein_rpc::response::Member;
+
+    /// Chooses by the tags of the members alone.
+    pub(crate) fn chosen(choice: &Choice, form: &Form, members: &[Member]) -> Chosen {
+        choose(choice, form, members, &Services::of_records(members, &Lists::default()), |_| None)
+    }
 
     /// A live member, as formats get it.
     pub(crate) fn host(name: &str, ip: &str, tags: &[(&str, &str)]) -> Host {

@@ -237,8 +237,13 @@ mod tests {
         let members = [member("db1", 1, "failed"), member("db2", 2, "failed"), member("web", 1, "alive")];
         let choice =
             Choice::new(&MemberFilter { name: "db.".into(), ..MemberFilter::default() }, None).unwrap();
-        let chosen =
-            |form| choice.of(&form, &members, |_| None).members.iter().map(Host::name).collect::<Vec<_>>();
+        let chosen = |form| {
+            crate::render::tests::chosen(&choice, &form, &members)
+                .members
+                .iter()
+                .map(Host::name)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(chosen(Form::Prometheus { port: 9100 }), ["db2"]);
         assert_eq!(chosen(Form::Json), ["db1", "db2"]);
     }

@@ -1,10 +1,13 @@
 //! Who may do what over RPC and the Consul API: each kind of client with each kind of request.
 
+use crate::lab::Configure;
 use crate::lab::cluster::Cluster;
 use crate::lab::consul::Client;
 use crate::lab::{self, Lab, config};
 use serde_json::{Value, json};
-use villein_agent::config::{Changes, Config, File, settings};
+use villein_agent::config::Settings;
+use villein_agent::config::{Changes, File};
+use villein_agent::internal::config::values;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Conn, ConnEvent};
 use villein_core::time::Duration;
@@ -77,7 +80,7 @@ fn requests() -> [Vec<Request>; 3] {
 }
 
 /// An agent with users, and a client that has shaken hands.
-fn lab(config: Config, (from, caller): (&str, Caller)) -> Lab {
+fn lab(config: Settings, (from, caller): (&str, Caller)) -> Lab {
     let mut lab = Lab::new(config);
     lab.accounts = [(MEMBER, ("vic", true)), (RUNNER, ("deploy", false)), (ALICE, ("alice", false))].into();
     let from = from.parse().expect("it is an address");
@@ -87,10 +90,14 @@ fn lab(config: Config, (from, caller): (&str, Caller)) -> Lab {
     lab
 }
 
-fn with(changes: Changes, token: &str) -> Config {
+fn with(changes: Changes, token: &str) -> Settings {
     let runner = File { exec_user: Some("deploy".into()), ..File::default() };
-    let exec = settings::exec(&runner).expect("it is right");
-    Config { rpc_changes: changes, rpc_auth: token.into(), exec, ..config() }
+    let exec = values::exec(&runner).expect("it is right");
+    config().with(|dynamic| {
+        dynamic.rpc_changes = changes;
+        dynamic.rpc_auth = token.into();
+        dynamic.exec = exec;
+    })
 }
 
 /// Whether the client gets another answer than that it may not do this.
@@ -345,7 +352,8 @@ fn handler_commands_are_shown_only_with_write_permission() {
         (Changes::Group, RUNNER, true),
     ] {
         let handlers = lab::handlers(&["user:deploy=curl https://hook/sekret"]);
-        let mut lab = lab(Config { handlers, ..with(changes, "") }, (HOST, Caller::User(user)));
+        let mut lab =
+            lab(with(changes, "").with(|dynamic| dynamic.handlers = handlers), (HOST, Caller::User(user)));
         lab.request(1, 1, &Request::Stats);
         let mut objects = Objects::new(Limits::RESPONSE);
         objects.push(&lab.take(1));

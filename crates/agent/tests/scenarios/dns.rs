@@ -5,8 +5,9 @@ use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
-use villein_agent::config::Config;
+use villein_agent::config::Settings;
 use villein_agent::internal::io::Input;
+use villein_agent::internal::model::domain::Domain;
 use villein_agent::io::{ChildStatus, Conn, ConnEvent, Printed, Service, Signal, Socket};
 use villein_agent::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_INDEX_AGE, DNS_WINDOW_BYTES};
 use villein_core::internal::Snapshot;
@@ -17,10 +18,10 @@ use villein_rpc::request::Drain;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// An agent that answers, and has the tag `role=web`.
-fn server(name: &str, number: u8) -> Config {
+fn server(name: &str, number: u8) -> Settings {
     let mut config = config_of(name, number);
     config.node.tags.insert("role".into(), "web".into());
-    config.dns_domain = Some("cluster.internal".to_owned());
+    config.dns_zone = Domain::parse("cluster.internal").ok();
     config.node.snapshot = true;
     config
 }
@@ -103,7 +104,7 @@ fn only_a_client_on_the_same_host_gets_a_large_datagram() {
     let domain = ["x".repeat(60), "y".repeat(60)].join(".");
     let mut cluster = Cluster::new((1..=9).map(|number| {
         let mut config =
-            Config { dns_domain: Some(domain.clone()), ..server(&format!("web{number}"), number) };
+            Settings { dns_zone: Domain::parse(&domain).ok(), ..server(&format!("web{number}"), number) };
         config.node.tags.insert("port".into(), "80".into());
         config
     }));
@@ -221,7 +222,7 @@ fn idle_connections_are_evicted() {
 /// An agent that has just started and cannot reach its cluster, with two queries for `beta`: a datagram, and one on the
 /// connection 5. The second agent is `beta`.
 fn asked_too_early() -> Cluster {
-    let config = Config { retry_join: vec!["127.0.0.9".to_owned()], ..server("alpha", 1) };
+    let config = Settings { retry_join: vec!["127.0.0.9".to_owned()], ..server("alpha", 1) };
     let mut cluster = Cluster::new([config, server("beta", 2)]);
     send_query(&mut cluster, "beta.cluster.internal");
     connect(&mut cluster, 5);
@@ -274,7 +275,7 @@ fn an_agent_that_stops_answers_the_queries_that_wait() {
 #[test]
 fn an_agent_that_restarts_keeps_its_host_in_its_answers_until_it_exits() {
     let mut config = server("alpha", 1);
-    config.surroundings.service = Some(Service { unit: "villein.service".to_owned(), is_of_user: false });
+    config.process_env.service = Some(Service { unit: "villein.service".to_owned(), is_of_user: false });
     let mut cluster = Cluster::new([config, server("beta", 2)]);
     cluster.join(1, 0);
     cluster.pass(SECOND * 3);

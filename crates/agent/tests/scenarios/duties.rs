@@ -1,7 +1,11 @@
 //! Leases and duties: what clients hear, and when a guard runs.
 
+use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::{Config, DutySpec, ServiceManager};
+use villein_agent::config::File;
+use villein_agent::config::ServiceManager;
+use villein_agent::config::Settings;
+use villein_agent::internal::config::raw::RawDuty;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{
     ChildId, ChildStatus, Conn, ConnEvent, Kill, Printed, Service, ServiceState, Signal,
@@ -15,7 +19,7 @@ use villein_rpc::{Record, Request};
 
 const SEQ: u64 = 7;
 
-fn node(name: &str, number: u8, voters: &[&str]) -> Config {
+fn node(name: &str, number: u8, voters: &[&str]) -> Settings {
     let mut config = config_of(name, number);
     config.node.native = true;
     config.lease_voters = voters.iter().map(|voter| (*voter).into()).collect();
@@ -25,7 +29,7 @@ fn node(name: &str, number: u8, voters: &[&str]) -> Config {
 /// Agents that vote, after the time for which they abstain. Each has a client with the number of its agent.
 fn voters(names: &[&str]) -> Cluster {
     let nodes = (1..).zip(names).map(|(number, name)| node(name, number, names));
-    let mut cluster = Cluster::new(nodes.collect::<Vec<Config>>());
+    let mut cluster = Cluster::new(nodes.collect::<Vec<Settings>>());
     for at in 0..names.len() {
         if at > 0 {
             cluster.join(at, 0);
@@ -107,7 +111,7 @@ fn a_voter_honours_the_grants_that_release_0_3_0_stored() {
     let longest = include_str!("../../../cli/tests/released/0.3.0/snapshot.leases.longest");
     let files = [("snapshot.leases", bound), ("snapshot.leases.longest", longest)];
     let mut config = node("a", 1, &["a"]);
-    config.sources.merged.snapshot_path = Some("snapshot".into());
+    config.snapshot_path = Some("snapshot".into());
     let mut cluster = Cluster::default();
     cluster.start_with(config, files.map(|(path, text)| (path.to_owned(), text.into())).into());
     cluster.local_client(0, 0);
@@ -123,15 +127,15 @@ fn a_voter_honours_the_grants_that_release_0_3_0_stored() {
 
 #[test]
 fn every_host_shows_why_a_duty_has_no_holder() {
-    let duty = |number| DutySpec {
+    let duty = |number| RawDuty {
         name: Some(format!("d{number}").into()),
         run: Some("x".into()),
-        ..DutySpec::default()
+        ..RawDuty::default()
     };
-    let mut nodes: Vec<Config> =
+    let mut nodes: Vec<Settings> =
         (1..).zip(["a", "b", "c", "d"]).map(|(at, name)| node(name, at, &["a"])).collect();
-    nodes[1].duties = (0..7).map(duty).collect();
-    nodes[2].duties = vec![duty(0)];
+    nodes[1].add_entries(File { duties: (0..7).map(duty).collect(), ..File::default() });
+    nodes[2].add_entries(File { duties: vec![duty(0)], ..File::default() });
     let mut cluster = Cluster::new(nodes);
     for at in 1..4 {
         cluster.join(at, 0);
@@ -268,8 +272,8 @@ fn a_lease_whose_client_is_gone_expires() {
 #[test]
 fn a_duty_has_a_guard_while_the_host_is_in_service() {
     let mut config = node("a", 1, &["a"]);
-    let vip = DutySpec { name: Some("vip".into()), run: Some("hold 10.0.0.1".into()), ..DutySpec::default() };
-    config.duties = vec![vip];
+    let vip = RawDuty { name: Some("vip".into()), run: Some("hold 10.0.0.1".into()), ..RawDuty::default() };
+    config.add_entries(File { duties: vec![vip], ..File::default() });
     let mut cluster = Cluster::new([config]);
     cluster.local_client(0, 0);
     let (id, program) = cluster.hosts[0].programs.pop().expect("the guard runs");
@@ -326,9 +330,9 @@ fn a_killed_guard_is_replaced_at_once_also_on_a_drained_host() {
 fn a_duty_keeps_its_guard_over_an_agent_restart() {
     const FOLDER: &[u8] = b"/run/villein/a-1";
     let mut config = node("a", 1, &["a"]);
-    let vip = DutySpec { name: Some("vip".into()), run: Some("hold 10.0.0.1".into()), ..DutySpec::default() };
-    config.duties = vec![vip];
-    config.surroundings.run_files = FOLDER.into();
+    let vip = RawDuty { name: Some("vip".into()), run: Some("hold 10.0.0.1".into()), ..RawDuty::default() };
+    config.add_entries(File { duties: vec![vip], ..File::default() });
+    config.process_env.run_files = FOLDER.into();
     let mut cluster = Cluster::new([]);
     let at = cluster.add(config, Snapshot::default());
     let file = villein_agent::internal::features::duties::supervisor::guard_file(FOLDER, b"vip")
@@ -380,16 +384,16 @@ fn a_lease_survives_an_agent_restart() {
 }
 
 /// Settings of a voter that has a snapshot and a run folder.
-fn lasting(name: &str, number: u8, voters: &[&str]) -> Config {
+fn lasting(name: &str, number: u8, voters: &[&str]) -> Settings {
     let mut config = node(name, number, voters);
-    config.sources.merged.snapshot_path = Some(format!("/{name}").into());
-    "one".clone_into(&mut config.surroundings.boot);
-    config.surroundings.run_files = format!("/run/villein/{name}").as_str().into();
+    config.snapshot_path = Some(format!("/{name}").into());
+    "one".clone_into(&mut config.process_env.boot);
+    config.process_env.run_files = format!("/run/villein/{name}").as_str().into();
     config
 }
 
 /// Replaces an agent by the next one on its host, which knows nobody. Returns the place of that one.
-fn replace(cluster: &mut Cluster, at: usize, config: Config) -> usize {
+fn replace(cluster: &mut Cluster, at: usize, config: Settings) -> usize {
     cluster.give(at, Input::Signal(Signal::Terminate));
     assert_eq!(cluster.hosts[at].exit, Some(1));
     let next = cluster.add(config, Snapshot::default());
@@ -459,11 +463,11 @@ fn a_voter_that_restarts_while_it_saves_its_bound_does_not_abstain() {
 /// A host with a duty under systemd. Returns the guard too.
 fn holder() -> (Cluster, ChildId) {
     let mut config = node("a", 1, &["a"]);
-    let vip = DutySpec { name: Some("vip".into()), run: Some("hold 10.0.0.1".into()), ..DutySpec::default() };
-    config.duties = vec![vip];
+    let vip = RawDuty { name: Some("vip".into()), run: Some("hold 10.0.0.1".into()), ..RawDuty::default() };
+    config.add_entries(File { duties: vec![vip], ..File::default() });
     config.service_manager = Some(ServiceManager { watchdog: None });
     let service = Service { unit: "villein.service".to_owned(), is_of_user: false };
-    config.surroundings.service = Some(service);
+    config.process_env.service = Some(service);
     let mut cluster = Cluster::new([config]);
     cluster.local_client(0, 0);
     let (guard, _) = cluster.hosts[0].programs.pop().expect("the guard runs");
@@ -555,8 +559,11 @@ fn end(cluster: &mut Cluster, id: ChildId) {
 
 #[test]
 fn locks_leave_a_lease_for_each_duty() {
-    let duty = DutySpec { name: Some("vip".into()), run: Some("serve".into()), ..DutySpec::default() };
-    let cluster = &mut Cluster::new([Config { duties: vec![duty], ..node("a", 1, &["a"]) }]);
+    let duty = RawDuty { name: Some("vip".into()), run: Some("serve".into()), ..RawDuty::default() };
+    let cluster =
+        &mut Cluster::new(
+            [node("a", 1, &["a"]).with_entries(File { duties: vec![duty], ..File::default() })],
+        );
     cluster.local_client(0, 0);
     cluster.pass(Duration::from_secs(6));
     for number in 0..256 {

@@ -16,7 +16,7 @@ use villein_rpc::request::{Query, UserEvent};
 /// Starts an agent that finds this events file.
 fn start(texts: &[&str], events: &[u8]) -> Lab {
     let mut config = config();
-    config.handlers = handlers(texts);
+    config.dynamic.handlers = handlers(texts);
     let mut lab = Lab::new(config);
     lab.give(Input::EventsRead(events));
     lab.client(1);
@@ -85,7 +85,7 @@ fn queued_event_that_the_snapshot_lacks_runs_once() {
     fire(&mut killed, "a", b"p");
     let mut cluster = Cluster::new([config_of("peer", 2)]);
     let mut config = config();
-    config.handlers = handlers(&["user=x"]);
+    config.dynamic.handlers = handlers(&["user=x"]);
     let next = cluster.start(config, Snapshot::default());
     cluster.give(next, Input::EventsRead(&killed.events));
     cluster.join(next, 0);

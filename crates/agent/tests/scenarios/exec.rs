@@ -1,9 +1,10 @@
 //! Commands on other hosts: who may ask for what, and what each side hears.
 
+use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::Config;
 use villein_agent::config::File;
-use villein_agent::config::settings::exec;
+use villein_agent::config::Settings;
+use villein_agent::internal::config::values::exec;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, ChildId, ChildStatus, Conn, ConnEvent, Kill, Printed, Signal};
 use villein_core::crypto::{Key, Keyring};
@@ -18,13 +19,13 @@ use villein_rpc::{Record, Request, Text};
 const CLIENT: u64 = 1;
 const SEQ: u64 = 7;
 
-fn node(name: &str, number: u8, has_key: bool, allow: &[&str]) -> Config {
+fn node(name: &str, number: u8, has_key: bool, allow: &[&str]) -> Settings {
     let mut config = config_of(name, number);
     config.node.native = true;
     let key = || Key::from_bytes(&[7; 32]).expect("keys have 32 bytes");
     config.node.keyring = has_key.then(|| Keyring::new(key(), []).expect("there is room for a key"));
     let allow = allow.iter().map(|entry| Text::from(*entry)).collect();
-    config.exec = exec(&File { exec_allow: allow, ..File::default() }).expect("the list is right");
+    config.dynamic.exec = exec(&File { exec_allow: allow, ..File::default() }).expect("the list is right");
     config
 }
 
@@ -129,7 +130,7 @@ fn a_client_needs_a_user_with_rights_or_the_token() {
         assert!(refused.contains(expected) && refused.is_empty() == expected.is_empty(), "{refused}");
     }
 
-    let with_token = Config { rpc_auth: "sekret".into(), ..node("a", 1, true, &[]) };
+    let with_token = node("a", 1, true, &[]).with(|dynamic| dynamic.rpc_auth = "sekret".into());
     let mut cluster = Cluster::new([with_token, node("b", 2, true, &["id"])]);
     cluster.client(0, CLIENT);
     cluster.request(0, CLIENT, 1, &Request::Auth(Auth { auth_key: "sekret".into() }));

@@ -1,8 +1,13 @@
 //! Files follow the cluster: they are written when members change, and stay as they are while the agent cannot know its
 //! members.
 
+use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::{CheckSpec, Config, FileSpec};
+use villein_agent::config::File;
+use villein_agent::config::Settings;
+use villein_agent::internal::config::raw::RawCheck;
+use villein_agent::internal::config::raw::RawFile;
+use villein_agent::internal::config::raw::RawService;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ProcessEnv, Signal};
 use villein_agent::limits::FILE_ROUNDS;
@@ -14,37 +19,37 @@ use villein_sorted::internal::SortedMap;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn hosts() -> FileSpec {
-    FileSpec { path: Some("/etc/hosts".into()), format: Some("hosts".into()), ..FileSpec::default() }
+fn hosts() -> RawFile {
+    RawFile { path: Some("/etc/hosts".into()), format: Some("hosts".into()), ..RawFile::default() }
 }
 
-fn proxy_file() -> FileSpec {
-    FileSpec {
+fn proxy_file() -> RawFile {
+    RawFile {
         path: Some("/lb.cfg".into()),
         template: Some("/lb.j2".into()),
         check: Some("check".into()),
         reload: Some("reload".into()),
-        ..FileSpec::default()
+        ..RawFile::default()
     }
 }
 
 /// An agent that speaks its own dialect.
-fn native(name: &str, place: u8) -> Config {
+fn native(name: &str, place: u8) -> Settings {
     let mut config = config_of(name, place);
     config.node.native = true;
     config
 }
 
 /// An agent that writes these files, and looks for `beta`.
-fn follower(files: &[FileSpec]) -> Config {
+fn follower(files: &[RawFile]) -> Settings {
     let mut config = native("alpha", 1);
-    config.files = files.to_vec();
+    config.add_entries(File { files: files.to_vec(), ..File::default() });
     config.retry_join = vec!["127.0.0.2:7946".to_owned()];
     config
 }
 
 /// Three agents that know each other; the first one writes files.
-fn three(files: &[FileSpec]) -> Cluster {
+fn three(files: &[RawFile]) -> Cluster {
     let mut beta = native("beta", 2);
     beta.node.snapshot = true;
     let mut cluster = Cluster::new([beta, native("gamma", 3)]);
@@ -71,7 +76,7 @@ fn names(cluster: &Cluster) -> String {
 
 #[test]
 fn more_files_than_are_written_at_a_time_all_follow() {
-    let file = |number| FileSpec {
+    let file = |number| RawFile {
         path: Some(format!("/many/{number}").into()),
         status: Some("alive".into()),
         ..hosts()
@@ -88,7 +93,7 @@ fn more_files_than_are_written_at_a_time_all_follow() {
 
 #[test]
 fn a_file_has_the_members_and_follows_them() {
-    let mut cluster = three(&[FileSpec { status: Some("alive".into()), ..hosts() }]);
+    let mut cluster = three(&[RawFile { status: Some("alive".into()), ..hosts() }]);
     assert_eq!(names(&cluster), "alpha beta gamma");
     cluster.give(1, Input::Signal(Signal::Interrupt));
     cluster.pass(SECOND * 2);
@@ -100,7 +105,7 @@ fn a_file_has_the_members_and_follows_them() {
 
 #[test]
 fn status_any_keeps_hosts_that_have_left_or_failed() {
-    let mut cluster = three(&[FileSpec { status: Some("any".into()), ..hosts() }]);
+    let mut cluster = three(&[RawFile { status: Some("any".into()), ..hosts() }]);
     cluster.give(1, Input::Signal(Signal::Interrupt));
     cluster.hosts[0].side = 1;
     cluster.pass(SECOND * 100);
@@ -109,7 +114,7 @@ fn status_any_keeps_hosts_that_have_left_or_failed() {
 
 #[test]
 fn files_of_one_service_are_written_together_and_read_once() {
-    let other = FileSpec { path: Some("/sites.cfg".into()), ..proxy_file() };
+    let other = RawFile { path: Some("/sites.cfg".into()), ..proxy_file() };
     let mut cluster = three(&[proxy_file(), other]);
     assert_eq!(cluster.hosts[2].ran, ["check", "check", "reload"]);
     cluster.env.refused_word = Some("delta");
@@ -126,7 +131,7 @@ fn files_of_one_service_are_written_together_and_read_once() {
 #[test]
 fn a_file_that_fails_changes_nothing_for_the_others_of_its_service() {
     let broken =
-        FileSpec { path: Some("/other.cfg".into()), template: Some("/other.j2".into()), ..proxy_file() };
+        RawFile { path: Some("/other.cfg".into()), template: Some("/other.j2".into()), ..proxy_file() };
     let mut cluster = three(&[proxy_file(), broken]);
     for (path, text) in [("/lb.cfg", "mine"), ("/other.cfg", "old"), ("/other.j2", "")] {
         cluster.hosts[2].files.insert(path.to_owned(), text.into());
@@ -185,8 +190,8 @@ fn a_deleted_file_is_restored_and_an_edited_one_is_kept() {
 #[test]
 fn the_original_contents_are_backed_up_once() {
     let mut cluster = Cluster::new([]);
-    let mut config = Config { retry_join: Vec::new(), ..follower(&[hosts(), proxy_file()]) };
-    config.sources.merged.snapshot_path = Some("/s".into());
+    let mut config = Settings { retry_join: Vec::new(), ..follower(&[hosts(), proxy_file()]) };
+    config.snapshot_path = Some("/s".into());
     let texts = [("/lb.j2", "{{ members | length }}\n"), ("/lb.cfg", "mine\n"), ("/etc/hosts", "mine\n")];
     let mut files = SortedMap::from(texts.map(|(path, text)| (path.to_owned(), text.into())));
     for kept in [Some("mine\n"), None] {
@@ -220,7 +225,7 @@ fn nothing_is_written_before_the_cluster_is_reached() {
         1,
         "{log}"
     );
-    let mut alone = Cluster::new([Config { retry_join: Vec::new(), ..follower(&[hosts()]) }]);
+    let mut alone = Cluster::new([Settings { retry_join: Vec::new(), ..follower(&[hosts()]) }]);
     alone.pass(SECOND);
     assert_eq!(alone.hosts[0].files.len(), 1, "who looks for nobody is a cluster");
 }
@@ -290,7 +295,7 @@ fn members_of_the_snapshot_are_awaited() {
             .env
             .names
             .insert(("127.0.0.1".to_owned(), villein_agent::io::Lookup::Host), own_address.to_vec());
-        let config = Config { retry_join: own.clone(), ..follower(&[hosts()]) };
+        let config = Settings { retry_join: own.clone(), ..follower(&[hosts()]) };
         cluster.start(config, Snapshot::parse(snapshot.as_bytes(), false));
         cluster.pass(SECOND * 25);
         assert_eq!(cluster.hosts[0].files.len(), files, "{snapshot}");
@@ -348,7 +353,7 @@ fn a_service_that_refuses_a_file_gets_the_old_one_back_and_then_another_try() {
 
 #[test]
 fn too_few_members_change_nothing() {
-    let mut cluster = three(&[FileSpec { at_least: Some(3), status: Some("alive".into()), ..hosts() }]);
+    let mut cluster = three(&[RawFile { at_least: Some(3), status: Some("alive".into()), ..hosts() }]);
     assert_eq!(names(&cluster), "alpha beta gamma");
     cluster.give(1, Input::Signal(Signal::Interrupt));
     cluster.pass(SECOND * 5);
@@ -389,7 +394,8 @@ fn a_recording_replays_the_file_operations() {
     let machine = config_of("alpha", 1).machine;
     let found = villein_agent::config::HostFacts::new("127.0.0.1:7946".parse().expect("it is one"), machine);
     let mut cluster = Cluster::new([]);
-    let at = cluster.start_recorded(villein_agent::config::RecordedConfig::new(&sources, found), b"");
+    let at =
+        cluster.start_recorded(villein_agent::recording::RecordedConfig::new(&sources, found, None), b"");
     cluster.hosts[at].files.insert("/lb.j2".to_owned(), "{{ members | length }}".into());
     cluster.env.failing.insert("reload".to_owned());
     cluster.pass(SECOND * 9);
@@ -398,18 +404,18 @@ fn a_recording_replays_the_file_operations() {
     let mut replay = villein_agent::replay::Replay::new(header, inputs).expect("this build made it");
     let mut files = 0;
     while let Ok(step) = replay.step() {
-        assert!(!step.diverges, "{:?}", step.input);
         files += usize::from(format!("{:?}", step.input).contains("File"));
     }
+    assert!(matches!(replay.step(), Err(villein_agent::replay::Stop::Ended(_))));
     assert!(files > 10, "{files}");
 }
 
 #[test]
 fn a_host_whose_check_fails_is_out_of_service() {
     let mut cluster = three(&[proxy_file()]);
-    let check = CheckSpec { name: Some("web".into()), command: Some("probe".into()), ..CheckSpec::default() };
+    let check = RawCheck { name: Some("web".into()), command: Some("probe".into()), ..RawCheck::default() };
     let mut config = config_of("delta", 4);
-    config.checks = vec![check];
+    config.add_entries(File { checks: vec![check], ..File::default() });
     let at = cluster.start(config, Snapshot::default());
     cluster.join(at, 0);
     let text = |cluster: &Cluster| cluster.hosts[2].file("/lb.cfg");
@@ -433,14 +439,15 @@ fn a_host_whose_check_fails_is_out_of_service() {
 #[test]
 fn written_file_names_what_has_changed() {
     let mut cluster =
-        three(&[FileSpec { service: Some("web".into()), at_least: Some(0), ..proxy_file() }, hosts()]);
-    let service = |name: &str, port| villein_agent::config::ServiceSpec {
+        three(&[RawFile { service: Some("web".into()), at_least: Some(0), ..proxy_file() }, hosts()]);
+    let service = |name: &str, port| RawService {
         name: Some(name.into()),
         port: Some(port),
         check: Some("probe".into()),
         ..Default::default()
     };
-    let config = Config { services: vec![service("web", 80), service("db", 81)], ..native("delta", 4) };
+    let config = native("delta", 4)
+        .with_entries(File { services: vec![service("web", 80), service("db", 81)], ..File::default() });
     let at = cluster.start(config, Snapshot::default());
     cluster.join(at, 0);
     cluster.pass(SECOND * 5);
@@ -464,9 +471,10 @@ fn out_of(cluster: &Cluster, at: usize) -> String {
 
 #[test]
 fn after_a_boot_checks_must_succeed_and_after_a_restart_their_last_results_count() {
-    let check = CheckSpec { name: Some("web".into()), command: Some("probe".into()), ..CheckSpec::default() };
+    let check = RawCheck { name: Some("web".into()), command: Some("probe".into()), ..RawCheck::default() };
     let mut config = native("delta", 4);
-    (config.checks, config.node.snapshot) = (vec![check], true);
+    config.node.snapshot = true;
+    config.add_entries(File { checks: vec![check], ..File::default() });
     let mut cluster = Cluster::new([]);
     let mut start = |boot: &str, snapshot: &str, refused: &str| {
         cluster.env.failing = [refused.to_owned()].into();
@@ -494,8 +502,9 @@ fn after_a_boot_checks_must_succeed_and_after_a_restart_their_last_results_count
 
 #[test]
 fn a_host_comes_back_when_its_checks_have_succeeded_again() {
-    let check = CheckSpec { name: Some("web".into()), command: Some("probe".into()), ..CheckSpec::default() };
-    let mut cluster = Cluster::new([Config { checks: vec![check], ..native("delta", 4) }]);
+    let check = RawCheck { name: Some("web".into()), command: Some("probe".into()), ..RawCheck::default() };
+    let mut cluster =
+        Cluster::new([native("delta", 4).with_entries(File { checks: vec![check], ..File::default() })]);
     cluster.pass(SECOND);
     cluster.client(0, 7);
     cluster.request(0, 7, 1, &Request::Drain(Drain { off: false, seconds: 0 }));
@@ -540,7 +549,7 @@ fn an_agent_that_finds_only_itself_writes_after_a_while() {
         cluster.env.names.insert((format!("127.0.0.{last}"), villein_agent::io::Lookup::Host), vec![addr]);
     }
     let retry_join = vec!["127.0.0.1:7946".to_owned(), "127.0.0.9:7946".to_owned()];
-    cluster.start(Config { retry_join, ..follower(&[hosts()]) }, Snapshot::default());
+    cluster.start(Settings { retry_join, ..follower(&[hosts()]) }, Snapshot::default());
     cluster.pass(SECOND * 290);
     assert_eq!(cluster.hosts[0].files.len(), 0);
     cluster.pass(SECOND * 20);
@@ -604,17 +613,18 @@ fn a_refused_drain_never_takes_effect() {
 /// The tags of a member that had failed are in the snapshot. That of an earlier release has none, but the file does.
 #[test]
 fn a_restart_clears_no_alert() {
-    let targets = FileSpec {
+    let targets = RawFile {
         path: Some("/nodes.json".into()),
         format: Some("prometheus".into()),
         port: Some(9100),
-        ..FileSpec::default()
+        ..RawFile::default()
     };
     let held = r#"[{"targets": ["127.0.0.7:9100"], "labels": {"name": "lost", "role": "db"}},
         {"targets": ["127.0.0.8:9100"], "labels": {"name": "left"}}]"#;
     for (snapshot, is_old) in [("", true), ("# tags: lost /4Gkcm9sZaNkYjI=\n", false)] {
         let mut config = config_of("alpha", 1);
-        (config.files, config.node.reconnect_timeout) = (vec![targets.clone()], SECOND * 300);
+        config.add_entries(File { files: vec![targets.clone()], ..File::default() });
+        config.node.reconnect_timeout = SECOND * 300;
         let mut cluster = Cluster::new([]);
         let snapshot = format!("# failed: lost 127.0.0.7:7946\n{snapshot}");
         cluster.start(config, Snapshot::parse(snapshot.as_bytes(), false));

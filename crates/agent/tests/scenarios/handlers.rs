@@ -2,7 +2,7 @@
 
 use crate::lab::{self, Lab, config, handlers};
 use villein_agent::internal::io::Input;
-use villein_agent::io::{CHILD_OUTPUT, ChildId, ChildStatus, Kill, Signal};
+use villein_agent::io::{CHILD_OUTPUT, ChildStatus, Kill, Signal};
 use villein_agent::limits::{HANDLER_GRACE, HANDLER_QUEUE, HELD_ANSWERS};
 use villein_core::note::Level;
 use villein_core::time::Duration;
@@ -23,8 +23,8 @@ fn native_lab(texts: &[&str]) -> Lab {
 fn lab_in(is_native: bool, texts: &[&str]) -> Lab {
     let mut config = config();
     config.node.native = is_native;
-    config.handlers = handlers(texts);
-    config.log_level = Level::Debug;
+    config.dynamic.handlers = handlers(texts);
+    config.dynamic.log_level = Level::Debug;
     let mut lab = Lab::new(config);
     lab.client(1);
     lab
@@ -67,23 +67,6 @@ fn scripts_take_turns_in_the_order_of_events_and_of_the_configuration() {
     let (_, spawn) = &lab.spawned[2];
     assert!(spawn.env.contains(&(b"SERF_USER_EVENT".to_vec(), b"b".to_vec())));
     assert_eq!(&spawn.stdin[..], b"p\n");
-}
-
-/// In such a recording, the next script has already started when the agent gets the end of the one before.
-#[test]
-fn a_recording_of_the_first_release_starts_each_script_once() {
-    let mut lab = lab(&["user=first", "user=second"]);
-    fire(&mut lab, "a");
-    let ids = [ChildId(0), ChildId(1)];
-    lab.give(Input::ChildStarted { id: ids[1] });
-    assert_eq!(commands(&lab), [b"first"]);
-    for id in ids {
-        lab.child_exits(id, ChildStatus::Exited(0), b"");
-    }
-    assert_eq!(commands(&lab), [&b"first"[..], b"second"]);
-    assert_eq!(lab.spawned.iter().map(|(id, _)| *id).collect::<Vec<_>>(), ids, "with its number of then");
-    fire(&mut lab, "b");
-    assert_eq!(lab.spawned.len(), 3, "both have ended");
 }
 
 #[test]
@@ -141,7 +124,7 @@ fn results_are_logged() {
 #[test]
 fn a_script_failure_is_logged_at_the_default_level() {
     let mut config = config();
-    config.handlers = handlers(&["user=nosuchcommand"]);
+    config.dynamic.handlers = handlers(&["user=nosuchcommand"]);
     let mut lab = Lab::new(config);
     lab.client(1);
     fire(&mut lab, "a");

@@ -1,7 +1,9 @@
 //! By default the hosts file loses a member that has left, and keeps one that restarts, reboots or has failed.
 
+use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::{Config, FileSpec};
+use villein_agent::config::{File, Settings};
+use villein_agent::internal::config::raw::RawFile;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ChildStatus, Printed, Service, Signal};
 use villein_core::internal::Snapshot;
@@ -23,20 +25,23 @@ const RESTART: &str = "1 villein.service restart running";
 const SHUTDOWN: &str = "1 shutdown.target start waiting";
 
 /// An agent under systemd. One that is not `native` announces nothing, like Serf and the releases before 0.3.
-fn config(name: &str, number: u8, native: bool) -> Config {
+fn config(name: &str, number: u8, native: bool) -> Settings {
     let mut config = config_of(name, number);
     config.node.native = native;
-    config.surroundings.service = Some(Service { unit: "villein.service".to_owned(), is_of_user: false });
+    config.process_env.service = Some(Service { unit: "villein.service".to_owned(), is_of_user: false });
     config
 }
 
 fn cluster(writer_is_native: bool, web_is_native: bool) -> Cluster {
     let mut writer = config("lb", 1, writer_is_native);
-    writer.files = vec![FileSpec {
-        path: Some("/etc/hosts".into()),
-        format: Some("hosts".into()),
-        ..FileSpec::default()
-    }];
+    writer.add_entries(File {
+        files: vec![RawFile {
+            path: Some("/etc/hosts".into()),
+            format: Some("hosts".into()),
+            ..RawFile::default()
+        }],
+        ..File::default()
+    });
     let mut cluster = Cluster::new([writer, config("web", 2, web_is_native)]);
     cluster.join(WEB, WRITER);
     cluster.local_client(WRITER, CLIENT);

@@ -1,7 +1,8 @@
 //! HTTP clients of agents on a simulated network: what they get, however their requests come and however they read.
 
+use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::Config;
+use villein_agent::config::Settings;
 use villein_agent::internal::config::entry::handler::Handler;
 use villein_agent::internal::io::Input;
 use villein_agent::io::Signal;
@@ -204,7 +205,8 @@ fn idle_clients_are_closed_and_streams_are_not() {
 
 #[test]
 fn wrong_tokens_are_counted_and_close_the_connection() {
-    let mut cluster = Cluster::new([Config { http_read_token: "sekret".into(), ..config_of("alpha", 1) }]);
+    let mut cluster =
+        Cluster::new([config_of("alpha", 1).with(|dynamic| dynamic.http_read_token = "sekret".into())]);
     let ask = |token: &str| {
         format!("GET /v1/info HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n")
             .into_bytes()
@@ -228,7 +230,7 @@ fn wrong_tokens_are_counted_and_close_the_connection() {
 #[test]
 fn handler_commands_are_shown_only_with_write_permission() {
     let handlers = vec![Handler::parse(b"user:deploy=curl https://hook/sekret").expect("it is right")];
-    let mut cluster = Cluster::new([Config { handlers, ..config_of("alpha", 1) }]);
+    let mut cluster = Cluster::new([config_of("alpha", 1).with(|dynamic| dynamic.handlers = handlers)]);
     for (conn, from, shown) in [(1, NEAR, 0), (2, SOCKET, 2)] {
         cluster.browse(0, conn, from, &get("/v1/info"));
         let info = cluster.page(0, conn);
@@ -249,8 +251,8 @@ fn a_stream_resumes_after_a_restart_or_reports_that_it_cannot() {
         (Some(Signal::Terminate), 600, "missed two three"),
         (None, 3, "missed three"),
     ] {
-        let mut config = Config { answers_http: true, ..config_of("alpha", 1) };
-        config.sources.merged.snapshot_path = Some("/s".into());
+        let mut config = Settings { answers_http: true, ..config_of("alpha", 1) };
+        config.snapshot_path = Some("/s".into());
         let mut cluster = Cluster::new([config.clone()]);
         cluster.browse(0, 1, NEAR, &get("/v1/events"));
         cluster.browse(0, 2, SOCKET, &post("/v1/events/one?coalesce=false"));
@@ -322,7 +324,7 @@ fn responses_follow_the_http_standards() {
 
 #[test]
 fn prometheus_keeps_its_targets_while_the_cluster_is_not_reached() {
-    let seeker = Config { retry_join: vec!["127.0.0.2:7946".to_owned()], ..config_of("alpha", 1) };
+    let seeker = Settings { retry_join: vec!["127.0.0.2:7946".to_owned()], ..config_of("alpha", 1) };
     let mut cluster = Cluster::new([seeker]);
     cluster.pass(SECOND * 3);
     cluster.browse(0, 1, NEAR, &get("/v1/targets?port=9100"));
@@ -341,9 +343,9 @@ fn json(cluster: &mut Cluster, at: usize, path: &str) -> serde_json::Value {
 }
 
 /// An agent with a snapshot, and two others that have joined it.
-fn with_snapshot(answers_http: bool) -> (Cluster, Config) {
-    let mut config = Config { answers_http, ..config_of("alpha", 1) };
-    config.sources.merged.snapshot_path = Some("/s".into());
+fn with_snapshot(answers_http: bool) -> (Cluster, Settings) {
+    let mut config = Settings { answers_http, ..config_of("alpha", 1) };
+    config.snapshot_path = Some("/s".into());
     let mut cluster = Cluster::new([config.clone(), config_of("beta", 2), config_of("gamma", 3)]);
     cluster.join(1, 0);
     cluster.join(2, 0);
@@ -405,7 +407,7 @@ fn the_history_is_written_rarely() {
 #[test]
 fn duties_are_listed_with_their_voters() {
     assert_eq!(json(&mut two(), 0, "/v1/duties"), serde_json::json!({"duties": [], "voters": []}));
-    let mut config = Config { lease_voters: vec!["alpha".into()], ..config_of("alpha", 1) };
+    let mut config = Settings { lease_voters: vec!["alpha".into()], ..config_of("alpha", 1) };
     config.node.native = true;
     let mut cluster = Cluster::new([config]);
     cluster.local_client(0, 1);

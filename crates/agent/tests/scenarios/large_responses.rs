@@ -2,9 +2,8 @@
 
 use crate::lab::cluster::Cluster;
 use crate::lab::consul::{Client, unchunk};
-use crate::lab::handle;
 use serde_json::{Value, json};
-use villein_agent::internal::io::{Action, Input, all_actions};
+use villein_agent::internal::io::{Action, Input};
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Outbox};
 use villein_core::time::Duration;
 use villein_rpc::framing::{Limits, Objects};
@@ -183,9 +182,9 @@ fn pipelined_requests_are_all_answered_but_not_in_one_input() {
 
     let requests = "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n".repeat(3);
     let (clock, event) = (cluster.clock(), ConnEvent::Data(requests.as_bytes()));
-    handle(&mut cluster.hosts[at].agent, clock, Input::Conn { conn: Conn::Http(0), event }, &mut out);
+    cluster.hosts[at].agent.handle(clock, Input::Conn { conn: Conn::Http(0), event }, &mut out);
     let is_response = |action: &Action<'_>| matches!(action, Action::Conn { op: ConnOp::Write(bytes), .. } if bytes.starts_with(b"HTTP/1.1 200"));
-    assert_eq!(all_actions(&out).filter(is_response).count(), 1);
+    assert_eq!(out.actions().filter(is_response).count(), 1);
 
     // Any input makes the world look at the agent's deadline.
     cluster.browse_on(at, 0, b"");

@@ -5,7 +5,6 @@ mod alerts;
 mod allowances;
 mod backends;
 mod certificates;
-mod compat;
 mod consul;
 mod dns;
 mod duties;

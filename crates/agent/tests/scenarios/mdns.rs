@@ -1,16 +1,17 @@
 //! Multicast discovery: the agent joins the hosts that it finds, and logs once if discovery cannot work.
 
-use crate::lab::{Lab, config, handle};
-use villein_agent::config::{Config, Discover, Family};
-use villein_agent::internal::agent::new_extended;
+use crate::lab::{Lab, config};
+use villein_agent::Agent;
+use villein_agent::config::Settings;
+use villein_agent::config::{Discover, Family};
 use villein_agent::internal::config::setup::Setup;
-use villein_agent::internal::io::{Input, all_actions};
+use villein_agent::internal::io::Input;
 use villein_agent::io::{Clock, Outbox, Socket};
 use villein_core::internal::Snapshot;
 use villein_core::mdns::Via;
 use villein_core::time::{Duration, Instant};
 
-fn discovering() -> Config {
+fn discovering() -> Settings {
     let mut config = config();
     config.discover = Some(Discover {
         cluster: "demo".to_owned(),
@@ -68,12 +69,12 @@ fn a_send_failure_is_logged_once() {
 #[test]
 fn equal_inputs_make_equal_actions() {
     let play = |seed: u8| {
-        let (setup, now) = (Setup::from_config(discovering()), Instant::ORIGIN);
-        let mut agent = new_extended(setup, [seed; 32], Snapshot::default(), now);
+        let (setup, now) = (Setup::from(discovering()), Instant::ORIGIN);
+        let mut agent = Agent::new(setup, [seed; 32], Snapshot::default(), now);
         let mut out = Outbox::new();
         let clock = Clock { now: Instant::ORIGIN, unix_seconds: 0, offset_seconds: 0 };
-        handle(&mut agent, clock, Input::Started, &mut out);
-        all_actions(&out).map(|action| format!("{action:?}")).collect::<Vec<_>>()
+        agent.handle(clock, Input::Started, &mut out);
+        out.actions().map(|action| format!("{action:?}")).collect::<Vec<_>>()
     };
     assert_eq!(play(1), play(1));
     assert_ne!(play(1), play(2), "the number of a question is drawn");

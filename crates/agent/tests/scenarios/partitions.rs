@@ -20,7 +20,8 @@ fn cluster(count: u8) -> Cluster {
         let mut config = config_of(&format!("agent{number}"), number);
         config.node.native = true;
         let handlers = ["cut-off=cut.sh", "reconnected=back.sh", "query=no.sh"];
-        config.handlers = handlers.map(|text| Handler::parse(text.as_bytes()).expect("it is valid")).to_vec();
+        config.dynamic.handlers =
+            handlers.map(|text| Handler::parse(text.as_bytes()).expect("it is valid")).to_vec();
         config
     });
     let mut cluster = Cluster::new(configs);

@@ -1,13 +1,14 @@
 //! A replay repeats a recording exactly, and finds the first difference.
 
 use crate::lab::cluster::{Cluster, config_of};
+use crate::lab::contains;
 use std::net::SocketAddr;
 use villein_agent::Heard;
-use villein_agent::config::{File, HostFacts, Machine, RecordedConfig, Sources};
+use villein_agent::config::{File, HostFacts, Machine, Sources};
 use villein_agent::internal::config::entry::handler::HandlerSpec;
 use villein_agent::io::{Conn, ConnEvent, Input, Signal};
-use villein_agent::recording::{End, Ending, Event, MAGIC, Reader};
-use villein_agent::replay::Replay;
+use villein_agent::recording::{End, Ending, MAGIC, Reader, RecordedConfig};
+use villein_agent::replay::{Replay, Stop};
 use villein_core::crypto::{Key, Keyring};
 use villein_core::internal::Snapshot;
 use villein_core::time::Duration;
@@ -35,7 +36,7 @@ fn recipe() -> RecordedConfig {
         keyring: Some(keyring()),
         ..HostFacts::new(SocketAddr::from(([127, 0, 0, 1], 7946)), machine)
     };
-    RecordedConfig::new(&Sources { merged, ..Sources::default() }, found)
+    RecordedConfig::new(&Sources { merged, ..Sources::default() }, found, None)
 }
 
 /// Runs three agents for this time. Returns the recording of the first one and its output. Another agent fails and
@@ -61,27 +62,29 @@ fn record(time: Duration) -> (Vec<u8>, String) {
     cluster.client(2, 2);
     cluster.request(2, 2, 1, &Request::Query(Query { name: "who".into(), ..Query::default() }));
     cluster.pass(time / 2);
-    cluster.give(0, Input::Signal(Signal::Interrupt).into());
+    cluster.give(0, Input::Signal(Signal::Interrupt));
     cluster.pass(Duration::from_secs(20));
     assert_eq!(cluster.hosts[0].exit, Some(0));
     (cluster.recording(0), cluster.hosts[0].printed.clone())
 }
 
-/// Replays a recording. Returns the number of inputs, the number of the first input with a difference, the reports, and
-/// the end.
-fn replay(recording: &[u8], notes: bool) -> (u64, Option<u64>, Vec<Heard>, Ending) {
+/// Replays a recording. Returns the number of faithful inputs, the end or the number of the input that diverges, and the reports.
+fn replay(recording: &[u8], notes: bool) -> (u64, Result<Ending, u64>, Vec<Heard>) {
     let (header, reader) = Reader::open(recording).expect("it begins as it should");
     let mut replay = Replay::new(header, reader).expect("its settings are known");
     replay.agent().listen(notes);
-    let (mut count, mut difference, mut heard) = (0, None, Vec::new());
+    let (mut count, mut heard) = (0, Vec::new());
     loop {
         match replay.step() {
             Ok(step) => {
                 count = step.number;
-                difference = difference.or(step.diverges.then_some(step.number));
                 heard.extend(replay.agent().heard());
             }
-            Err(ending) => return (count, difference, heard, ending),
+            Err(Stop::Ended(ending)) => return (count, Ok(ending), heard),
+            Err(Stop::Diverged(entry)) => {
+                assert!(matches!(replay.step(), Err(Stop::Diverged(again)) if again.number == entry.number));
+                return (count, Err(entry.number), heard);
+            }
         }
     }
 }
@@ -102,9 +105,9 @@ fn frames(recording: &[u8]) -> Vec<usize> {
 #[ignore = "slow"]
 fn an_hour_replays_exactly() {
     let (recording, printed) = record(Duration::from_hours(1));
-    let (count, difference, heard, ending) = replay(&recording, false);
-    assert_eq!((difference, ending), (None, Ending::Proper(End::Exit)));
-    assert_eq!(count as usize, frames(&recording).len() - 3, "all but the header, `Enable` and the end");
+    let (count, ending, heard) = replay(&recording, false);
+    assert_eq!(ending, Ok(Ending::Proper(End::Exit)));
+    assert_eq!(count as usize, frames(&recording).len() - 2, "all but the header and the end");
     let lines: Vec<&str> = printed.lines().filter_map(|line| line.strip_prefix("    2")).collect();
     assert!(lines.len() > 10, "{printed}");
     let info = heard.iter().filter_map(|heard| match heard {
@@ -120,8 +123,8 @@ fn an_hour_replays_exactly() {
 fn with_notes_every_log_line_is_still_reported_once() {
     let (recording, _) = record(Duration::from_mins(1));
     let texts = |notes| {
-        let (_, difference, heard, _) = replay(&recording, notes);
-        assert_eq!(difference, None, "listening changes nothing");
+        let (_, ending, heard) = replay(&recording, notes);
+        assert_eq!(ending, Ok(Ending::Proper(End::Exit)), "listening changes nothing");
         let text = |heard| match heard {
             Heard::Line(_, text) | Heard::Note(text) => Some(text),
             Heard::Event(_) => None,
@@ -144,27 +147,25 @@ fn a_changed_byte_is_found_in_its_input() {
     loop {
         number += 1;
         let entry = reader.entry().expect("a client sends the event");
-        if let Event::Input(Input::Conn { conn: Conn::Rpc(1), event: ConnEvent::Data(bytes) }) = entry.event
+        if let Input::Conn { conn: Conn::Rpc(1), event: ConnEvent::Data(bytes) } = entry.input
             && bytes.windows(6).any(|window| window == b"deploy")
         {
             break;
         }
     }
-    // The public reader skips the first input, `Enable`.
-    let at = frames(&recording)[number + 1];
+    let at = frames(&recording)[number];
     let length =
         recording[at + HEAD..].windows(6).position(|window| window == b"deploy").expect("it is there");
     recording[at + HEAD + length] = b'D';
     let damaged = replay(&recording, false);
     let why = "checksum mismatch";
-    assert_eq!((damaged.0, damaged.1, damaged.3), (number as u64 - 1, None, Ending::Damaged(at, why)));
+    assert_eq!((damaged.0, damaged.1), (number as u64 - 1, Ok(Ending::Damaged(at, why))));
 
-    let end = frames(&recording)[number + 2];
+    let end = frames(&recording)[number + 1];
     let sum = crc32fast::hash(&recording[at + HEAD..end]);
     recording[at + 4..at + HEAD].copy_from_slice(&sum.to_le_bytes());
-    let (count, difference, ..) = replay(&recording, false);
-    assert_eq!(difference, Some(number as u64));
-    assert_eq!(count as usize, frames(&recording).len() - 3, "the rest is replayed too");
+    let (count, ending, _) = replay(&recording, false);
+    assert_eq!((count, ending), (number as u64 - 1, Err(number as u64)), "nothing follows a divergence");
 }
 
 #[test]
@@ -176,9 +177,9 @@ fn a_recording_may_be_cut_anywhere() {
         assert!(Reader::open(&recording[..end]).is_err(), "{end}");
     }
     for end in before..recording.len() {
-        let (count, difference, _, ending) = replay(&recording[..end], false);
-        let whole = frames.len() - if end < last { 4 } else { 3 };
-        assert_eq!((count as usize, difference, ending), (whole, None, Ending::Cut), "{end}");
+        let (count, ending, _) = replay(&recording[..end], false);
+        let whole = frames.len() - if end < last { 3 } else { 2 };
+        assert_eq!((count as usize, ending), (whole, Ok(Ending::Cut)), "{end}");
     }
 }
 
@@ -187,29 +188,34 @@ fn an_invalid_recording_is_refused_with_a_reason() {
     let why = |bytes: &[u8]| Reader::open(bytes).expect_err("it is none");
     assert_eq!(why(b""), "not a Villein recording");
     assert_eq!(why(b"{}"), "not a Villein recording");
-    let other = "unsupported recording format 2 (this build reads format 1): replay it with the build that recorded it";
-    assert_eq!(why(b"villein recording 2\nxyz"), other);
+    let other = "unsupported recording format 3 (this build reads formats 1 and 2): replay it with the build that recorded it";
+    assert_eq!(why(b"villein recording 3\nxyz"), other);
     assert_eq!(why(MAGIC), "the recording is truncated before its first input");
     let (mut recording, _) = record(Duration::from_secs(10));
     recording[MAGIC.len() + HEAD] ^= 1;
     assert_eq!(why(&recording), "the recording is damaged at byte 20: checksum mismatch");
 }
 
-/// Recording of ten seconds. The test makes a new one if the file is missing, which is right only after the number in
-/// [`MAGIC`] was changed.
-const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/recording");
+/// Recordings of `record` in each format. They are never rewritten.
+const STORED: [&str; 2] = ["recording", "recording-2"];
 
 #[test]
-fn older_recordings_of_this_format_can_be_read() {
-    if !std::path::Path::new(GOLDEN).exists() {
-        std::fs::write(GOLDEN, record(Duration::from_secs(10)).0).expect("the directory can be written");
-    }
-    let recording = std::fs::read(GOLDEN).expect("it is there");
-    let (count, _, heard, ending) = replay(&recording, false);
-    assert_eq!(ending, Ending::Proper(End::Exit));
-    assert_eq!(count as usize, frames(&recording).len() - 2);
-    for wanted in ["EventMemberJoin: gamma 127.0.0.3", "Received event: user-event: deploy"] {
-        let is_logged = |heard: &Heard| matches!(heard, Heard::Line(_, line) if line.contains(wanted));
-        assert!(heard.iter().any(is_logged), "{wanted}");
+fn stored_recordings_of_each_format_are_read_whole() {
+    for name in STORED {
+        let path = format!("{}/tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
+        if !std::path::Path::new(&path).exists() {
+            std::fs::write(&path, record(Duration::from_secs(10)).0).expect("ok");
+        } // ONCE
+        let recording = std::fs::read(path).expect("it is checked in");
+        let (header, mut reader) = Reader::open(&recording).expect(name);
+        assert_eq!(header.config.setup().expect(name).settings.node.name[..], *b"alpha");
+
+        let entries: Vec<_> =
+            std::iter::from_fn(|| reader.clone().entry().is_ok().then(|| reader.entry().expect(name)))
+                .collect();
+        assert_eq!(reader.entry().expect_err(name).1, Ending::Proper(End::Exit));
+        assert_eq!(entries.last().expect(name).number as usize, frames(&recording).len() - 2);
+        let sends_event = |input: &Input<'_>| matches!(input, Input::Conn { conn: Conn::Rpc(1), event: ConnEvent::Data(bytes) } if contains(bytes, b"deploy"));
+        assert!(entries.iter().any(|entry| sends_event(&entry.input)), "{name}");
     }
 }

@@ -1,11 +1,11 @@
 //! Clients that read slowly, send invalid input, are many, or have disconnected.
 
+use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::{self, Lab, config, contains, handlers};
 use proptest::prelude::*;
-use villein_agent::config::Config;
-use villein_agent::internal::agent::begin;
-use villein_agent::internal::io::{Action, Input, all_actions};
+use villein_agent::config::Settings;
+use villein_agent::internal::io::{Action, Input};
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Outbox, Signal, StreamId};
 use villein_agent::limits::{
     BURST_LINES, JOIN_LOOKUPS, JOINS, LOG_BACKLOG, LOG_LINES, RPC_BACKLOG_BYTES, RPC_BACKLOG_RECORDS,
@@ -105,7 +105,7 @@ fn refused_packets_are_counted_by_kind() {
 #[test]
 fn stats_name_everything_that_scripts_read() {
     let mut config = config();
-    config.handlers = handlers(&["query:load=x", "member-join,user=y", "user=z"]);
+    config.dynamic.handlers = handlers(&["query:load=x", "member-join,user=y", "user=z"]);
     let mut lab = Lab::new(config);
     lab.client(1);
     let stats = stats(&mut lab, 1);
@@ -141,25 +141,22 @@ fn an_event_reaches_each_stream_once() {
 
 #[test]
 fn the_sender_of_an_event_is_answered_before_it_is_delivered() {
-    let mut lab = Lab::new(Config { handlers: handlers(&["user=x.sh"]), ..config() });
+    let mut lab = Lab::new(config().with(|dynamic| dynamic.handlers = handlers(&["user=x.sh"])));
     lab.client(1);
     let (mut request, mut out) = (Vec::new(), Outbox::new());
     event("deploy").encode(7, &mut request);
     let input = Input::Conn { conn: Conn::Rpc(1), event: ConnEvent::Data(&request) };
     let clock = lab.clock();
-    begin(&mut lab.agent, clock, input, &mut out);
+    lab.agent.begin(clock, input, &mut out);
     let is_answer = |action: Action<'_>| matches!(action, Action::Conn { op: ConnOp::Write(_), .. });
     assert_eq!(
-        all_actions(&out)
-            .filter(|action| !matches!(action, Action::Store(_)))
-            .map(is_answer)
-            .collect::<Vec<_>>(),
+        out.actions().filter(|action| !matches!(action, Action::Store(_))).map(is_answer).collect::<Vec<_>>(),
         [true]
     );
     out.clear();
     lab.agent.finish(&mut out);
-    assert!(!all_actions(&out).any(is_answer));
-    assert!(all_actions(&out).any(|action| matches!(action, Action::Spawn { .. })));
+    assert!(!out.actions().any(is_answer));
+    assert!(out.actions().any(|action| matches!(action, Action::Spawn { .. })));
 }
 
 #[test]
@@ -454,7 +451,7 @@ fn the_handshake_has_a_timeout() {
 
 #[test]
 fn authentication_has_a_timeout() {
-    let mut lab = Lab::new(Config { rpc_auth: "sekret".into(), ..config() });
+    let mut lab = Lab::new(config().with(|dynamic| dynamic.rpc_auth = "sekret".into()));
     for conn in [1, 2] {
         lab.client(conn);
     }
@@ -495,7 +492,7 @@ fn a_new_client_takes_the_place_of_the_idlest() {
 
 #[test]
 fn unauthenticated_clients_are_evicted_first() {
-    let mut lab = Lab::new(Config { rpc_auth: "sekret".into(), ..config() });
+    let mut lab = Lab::new(config().with(|dynamic| dynamic.rpc_auth = "sekret".into()));
     for conn in 0..RPC_CONNECTIONS as u64 {
         lab.client(conn);
         if conn != 9 {
@@ -684,13 +681,13 @@ fn joins_of_clients_leave_the_retry_join_its_place() {
 
 #[test]
 fn the_settings_show_no_token() {
-    let shown = format!("{:?}", Config { rpc_auth: "sekret".into(), ..config() });
+    let shown = format!("{:?}", config().with(|dynamic| dynamic.rpc_auth = "sekret".into()));
     assert!(shown.contains("rpc_auth: hidden") && !shown.contains("sekret"), "{shown}");
 }
 
 #[test]
 fn tokens_are_wanted_once_per_request() {
-    let mut lab = Lab::new(Config { rpc_auth: "sekret".into(), ..config() });
+    let mut lab = Lab::new(config().with(|dynamic| dynamic.rpc_auth = "sekret".into()));
     lab.client(1);
     lab.request(1, 1, &Request::MembersFiltered(MemberFilter::default()));
     lab.request(1, 2, &Request::Auth(villein_rpc::request::Auth { auth_key: "wrong".into() }));
@@ -801,7 +798,7 @@ fn an_agent_reports_a_stale_member_list() {
     lab.request(1, 7, &Request::Leave);
     assert_eq!(incomplete(&mut lab), "leaving");
 
-    let mut lab = Lab::new(Config { retry_join: vec!["127.0.0.2".to_owned()], ..config() });
+    let mut lab = Lab::new(Settings { retry_join: vec!["127.0.0.2".to_owned()], ..config() });
     lab.client(2);
     assert_eq!(incomplete(&mut lab), "alone");
 }
@@ -809,7 +806,7 @@ fn an_agent_reports_a_stale_member_list() {
 #[test]
 fn tags_change_for_handlers_and_members() {
     let mut config = config();
-    config.handlers = handlers(&["user=x"]);
+    config.dynamic.handlers = handlers(&["user=x"]);
     let mut lab = Lab::new(config);
     lab.client(1);
     let change = TagChange {
@@ -913,7 +910,7 @@ fn tags(lab: &Lab) -> String {
 }
 
 fn with_tags_file() -> Lab {
-    Lab::new(Config { tags_file: Some("tags.json".into()), ..config() })
+    Lab::new(Settings { tags_file: Some("tags.json".into()), ..config() })
 }
 
 #[test]
@@ -1217,7 +1214,7 @@ fn unauthenticated_clients_fill_no_memory() {
         }
     };
     for rpc_auth in ["", "sekret"] {
-        let mut lab = Lab::new(Config { rpc_auth: rpc_auth.into(), ..config() });
+        let mut lab = Lab::new(config().with(|dynamic| dynamic.rpc_auth = rpc_auth.into()));
         lab.connect(2);
         if !rpc_auth.is_empty() {
             lab.request(2, 1, &Request::Handshake(Handshake { version: 1 }));

@@ -3,12 +3,13 @@
 //! Every recording has a row. Some recordings cannot be compared, because their answers differ in each run or because
 //! this agent differs on purpose. Their rows name the tests that check the behaviour instead.
 
+use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::contains;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use villein_agent::config::Config;
+use villein_agent::config::Settings;
 use villein_agent::internal::config::entry::handler::Handler;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Conn, ConnEvent};
@@ -301,19 +302,19 @@ fn bytes_of(line: &str) -> Option<(char, Vec<u8>)> {
 /// Creates the agents that a recording describes in its setup.
 fn scene(name: &str, text: &str) -> Cluster {
     let setup = text.split("@@ setup\n").nth(1).and_then(|rest| rest.lines().next()).unwrap_or_default();
-    let tagged = |mut config: Config, tags: &[(&str, &str)]| {
+    let tagged = |mut config: Settings, tags: &[(&str, &str)]| {
         config.node.tags = tags.iter().map(|&(name, value)| (name.into(), value.into())).collect();
         config
     };
-    let handling = |mut config: Config, handler: &str| {
-        config.handlers = vec![Handler::parse(handler.as_bytes()).expect("the handler is valid")];
+    let handling = |mut config: Settings, handler: &str| {
+        config.dynamic.handlers = vec![Handler::parse(handler.as_bytes()).expect("the handler is valid")];
         config
     };
     let (alpha, beta) = (|| config_of("alpha", 1), || config_of("beta", 2));
     let mut cluster = if setup.starts_with("agent alpha 127.0.0.1, log level debug, tags role=web") {
         Cluster::new([tagged(alpha(), &[("role", "web")])])
     } else if setup.starts_with("agent alpha 127.0.0.1 with rpc_auth") {
-        Cluster::new([Config { rpc_auth: "sekret".into(), ..alpha() }])
+        Cluster::new([alpha().with(|dynamic| dynamic.rpc_auth = "sekret".into())])
     } else if name == "stream-member-events" {
         // Beta joins during the recording.
         Cluster::new([tagged(alpha(), &[("role", "web")])])

@@ -2,9 +2,8 @@
 //! a case.
 
 use crate::lab::cluster::{Cluster, config_of};
-use crate::lab::handle;
 use std::net::SocketAddr;
-use villein_agent::internal::io::{Action, Input, all_actions};
+use villein_agent::internal::io::{Action, Input};
 use villein_agent::io::{Clock, Outbox, Socket};
 use villein_core::note::Level;
 use villein_core::time::Duration;
@@ -18,7 +17,7 @@ fn place(number: u8) -> SocketAddr {
 /// Three agents that know each other. The first one logs all levels.
 fn three() -> Cluster {
     let mut alpha = config_of("alpha", 1);
-    alpha.log_level = Level::Debug;
+    alpha.dynamic.log_level = Level::Debug;
     let mut cluster = Cluster::new([alpha, config_of("beta", 2), config_of("gamma", 3)]);
     cluster.join(1, 0);
     cluster.join(2, 0);
@@ -106,18 +105,18 @@ fn failures_that_are_reported_late_count() {
             "no tick sends two packets"
         );
         clock.now = clock.now.max(agent.deadline().expect("it probes"));
-        handle(agent, clock, Input::Tick, &mut out);
+        agent.handle(clock, Input::Tick, &mut out);
         let target = |action| if let Action::Send { to, .. } = action { Some(to) } else { None };
-        sent = all_actions(&out).filter_map(target).collect();
+        sent = out.actions().filter_map(target).collect();
     }
     out.clear();
     clock.now = clock.now + Duration::from_secs(60);
     for to in sent {
         let why = "network is unreachable";
-        handle(agent, clock, Input::SendFailed { socket: Socket::Gossip, to, why }, &mut out);
+        agent.handle(clock, Input::SendFailed { socket: Socket::Gossip, to, why }, &mut out);
     }
     let printed = |action| if let Action::Print(bytes) = action { Some(bytes) } else { None };
-    let log: Vec<u8> = all_actions(&out).filter_map(printed).flatten().copied().collect();
+    let log: Vec<u8> = out.actions().filter_map(printed).flatten().copied().collect();
     let log = String::from_utf8_lossy(&log);
     assert_eq!(log.matches("failed to send").count(), 2, "{log}");
     assert!(!mentions_sending(&log), "{log}");

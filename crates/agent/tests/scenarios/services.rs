@@ -1,9 +1,13 @@
 //! Services in a simulated cluster: checks, drains, restarts, room in the tags, and all who use them.
 
+use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::{contains, handlers};
-use villein_agent::config::{Config, FileSpec, ServiceSpec};
+use villein_agent::config::File;
+use villein_agent::config::Settings;
 use villein_agent::internal::agent::lists;
+use villein_agent::internal::config::raw::RawFile;
+use villein_agent::internal::config::raw::RawService;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ConfigFile, ProcessEnv};
 use villein_core::internal::Snapshot;
@@ -17,42 +21,42 @@ const OK: &str = "HTTP/1.1 200 OK\r\n";
 const UNHEALTHY: &str = "HTTP/1.1 503 Service Unavailable\r\n";
 const BOTH: &str = "{% for name in ['web', 'db'] %}{% for s in services[name] %}{{ s.name }}:{{ s.port }} {% endfor %}|{% endfor %}";
 
-fn service(name: &str, port: i64, check: &str) -> ServiceSpec {
+fn service(name: &str, port: i64, check: &str) -> RawService {
     let (every_ns, failures) = (Some(1_000_000_000), Some(1));
-    ServiceSpec {
+    RawService {
         name: Some(name.into()),
         port: Some(port),
         check: Some(check.into()),
         every_ns,
         failures,
-        ..ServiceSpec::default()
+        ..RawService::default()
     }
 }
 
-fn server(number: u8) -> Config {
+fn server(number: u8) -> Settings {
     let mut config = config_of(&format!("s{number}"), number + 1);
     (config.node.native, config.node.snapshot) = (true, true);
     config.node.tags = [("port".into(), "1".into()), ("version".into(), "0".into())].into();
-    let web = ServiceSpec {
+    let web = RawService {
         tags: vec![("version".into(), format!("1.{number}").into())],
         ..service("web", 80, "http://127.0.0.1/")
     };
-    config.services = vec![web, service("db", 5432, "")];
+    config.add_entries(File { services: vec![web, service("db", 5432, "")], ..File::default() });
     config
 }
 
 /// A balancer with these templates, each for a service or for none, and the servers `s1` and `s2`.
 fn site(templates: &[(&str, Option<&str>)]) -> Cluster {
     let mut config = config_of("lb", 1);
-    (config.node.native, config.answers_http, config.handlers) =
+    (config.node.native, config.answers_http, config.dynamic.handlers) =
         (true, true, handlers(&["service-change=changed"]));
-    let file = |(at, (_, service)): (usize, &(&str, Option<&str>))| FileSpec {
+    let file = |(at, (_, service)): (usize, &(&str, Option<&str>))| RawFile {
         path: Some(format!("/{at}").into()),
         template: Some(format!("/{at}.j2").into()),
         service: service.map(Into::into),
-        ..FileSpec::default()
+        ..RawFile::default()
     };
-    config.files = templates.iter().enumerate().map(file).collect();
+    config.add_entries(File { files: templates.iter().enumerate().map(file).collect(), ..File::default() });
     let mut cluster = Cluster::default();
     cluster.start_with(
         config,
@@ -66,7 +70,7 @@ fn site(templates: &[(&str, Option<&str>)]) -> Cluster {
     cluster
 }
 
-fn start(cluster: &mut Cluster, config: Config, restored: Snapshot, boot: &str) -> usize {
+fn start(cluster: &mut Cluster, config: Settings, restored: Snapshot, boot: &str) -> usize {
     let at = settle(cluster, config, restored, boot);
     cluster.begin(at);
     cluster.local_client(at, CLIENT);
@@ -74,7 +78,7 @@ fn start(cluster: &mut Cluster, config: Config, restored: Snapshot, boot: &str) 
 }
 
 /// Makes an agent that is about to start.
-fn settle(cluster: &mut Cluster, config: Config, restored: Snapshot, boot: &str) -> usize {
+fn settle(cluster: &mut Cluster, config: Settings, restored: Snapshot, boot: &str) -> usize {
     let at = cluster.add(config, restored);
     cluster.hosts[at].ports = [(80, OK), (5432, "0.0.0.0\n")].into();
     cluster.give(at, Input::Surroundings(ProcessEnv { boot: boot.to_owned(), ..ProcessEnv::default() }));
@@ -276,7 +280,10 @@ fn a_reload_takes_no_service_out_before_its_check_has_failed() {
 #[test]
 fn services_that_fill_the_tags_leave_room_for_a_drain() {
     let mut config = server(1);
-    config.services.extend((0..60).map(|number| service(&format!("s{number}"), 5432, "")));
+    config.add_entries(File {
+        services: Vec::from_iter((0..60).map(|number| service(&format!("s{number}"), 5432, ""))),
+        ..File::default()
+    });
     let mut cluster = Cluster::default();
     start(&mut cluster, config, Snapshot::default(), "first");
     let offered = tag(&cluster, 0).split(';').count();

@@ -16,9 +16,9 @@ use villein_host::internal::os::notify;
 use villein_host::internal::preflight::diagnose;
 
 /// Reports to the service manager, if there is one, why the agent did not start. Returns the exit status.
-pub(super) fn status(args: &AgentArgs, flags: &RawConfig, message: &str) -> u8 {
+pub(super) fn status(args: &AgentArgs, message: &str) -> u8 {
     let Some(manager) = notify::service_manager() else { return 1 };
-    if !is_lasting(args, flags) {
+    if !is_lasting(args) {
         manager.show(message);
         return 1;
     }
@@ -35,10 +35,10 @@ pub(crate) fn status_of_misuse(message: &str) -> u8 {
 }
 
 /// Whether the flags or the files are wrong, so that only the operator can help.
-fn is_lasting(args: &AgentArgs, flags: &RawConfig) -> bool {
+fn is_lasting(args: &AgentArgs) -> bool {
     let Ok(sources) = args.sources() else { return true };
     let read = files::read_config(&sources.paths);
-    let merged = read.and_then(|read| merge(&read.files, flags));
+    let merged = read.and_then(|read| merge(&read.files, &args.flags));
     merged.map_or(true, |merged| {
         let is_invalid =
             diagnose(&merged.file, false).settings.iter().any(|found| found.severity == Severity::Fatal);

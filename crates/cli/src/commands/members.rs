@@ -6,8 +6,8 @@ mod watch;
 use std::io::Write;
 use villein_sorted::internal::StableSort;
 
-use villein_agent::config::decode::nearest;
 use villein_agent::internal::render::members;
+use villein_agent::internal::text::suggest::nearest;
 use villein_core::character::{remedy, trimmed};
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;

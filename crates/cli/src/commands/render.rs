@@ -194,8 +194,8 @@ fn form(args: &RenderArgs) -> Result<Form, Failure> {
         ([], false) if args.format == "prometheus" && args.service.is_some() && args.port.is_none() => {
             Ok(Form::Prometheus { port: OWN_PORT })
         }
-        ([], false) => file::form(&args.format.to_string(), args.port, args.domain.as_ref())
-            .map_err(|(key, why)| refused(format!("-{key}: {why}"))),
+        ([], false) => file::parse_form(&args.format.to_string(), args.port, args.domain.as_ref())
+            .map_err(|error| refused(format!("-{}: {}", error.key, error.reason))),
         _ => Err(Failure::Misuse(Some("Either one template or -format must be specified."))),
     }
 }

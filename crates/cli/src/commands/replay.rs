@@ -1,7 +1,7 @@
 //! `replay`: runs an agent again from its recording, and shows it as `monitor` would have done.
 //!
 //! Decides what is shown first about a recording, and how a difference between the recorded and the replayed agent is
-//! reported. Payloads appear only where `monitor` shows them; inputs and actions appear with the number of their bytes.
+//! reported. Nothing is shown beyond that difference, because it never happened. Payloads appear only where `monitor` shows them; inputs and actions appear with the number of their bytes.
 
 use std::io::{self, Read, Write};
 use std::panic;
@@ -13,12 +13,11 @@ use std::time::{Duration, Instant};
 use villein_agent::Heard;
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::values;
-use villein_agent::internal::io::{Input, all_actions};
-use villein_agent::internal::recording::{self, AnyStep, next_entry};
+use villein_agent::internal::io::Input;
 use villein_agent::internal::text::time::time_text;
 use villein_agent::io::{Clock, Socket};
-use villein_agent::recording::{Build, End, Ending, MAGIC, Reader};
-use villein_agent::replay::Replay;
+use villein_agent::recording::{Build, End, Ending, Entry, MAGIC, Reader, SIGNATURE};
+use villein_agent::replay::{Replay, Stop};
 use villein_core::gotext::duration;
 use villein_core::note::Level;
 use villein_host::internal::fs::path::{Dir, open_input};
@@ -61,23 +60,24 @@ pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
     for (label, value) in facts {
         writeln!(out, "    {label:>27}: {value}")?;
     }
-    let difference = live(&mut replay, &recorded_by, args, level, out)?;
+    if let Some(entry) = print_log(&mut replay, args, level, out)? {
+        report(&entry, &replay, out)?;
+        writeln!(out, "==> The replay first diverged at input {}.", entry.number)?;
+        writeln!(out, "    It ends there, because the rest would show things that never happened.")?;
+        suggest_build(&recorded_by, out)?;
+        return Err(Failure::AlreadyReported);
+    }
+
     // The header has said so too, but a long log hides it.
-    let is_damaged = matches!(outline.ending, Ending::Damaged(..)) && args.until.is_none();
-    if is_damaged {
+    if matches!(outline.ending, Ending::Damaged(..)) && args.until.is_none() {
         writeln!(
             out,
             "==> The rest was not replayed, because the recording is {}.",
             describe(&outline.ending)
         )?;
+        return Err(Failure::AlreadyReported);
     }
-    let Some(difference) = difference else {
-        return if is_damaged { Err(Failure::AlreadyReported) } else { Ok(()) };
-    };
-    print_line(out, &[b"==> ", difference.as_bytes()])?;
-    writeln!(out, "    The output after that input is not faithful.")?;
-    suggest_build(&recorded_by, out)?;
-    Err(Failure::AlreadyReported)
+    Ok(())
 }
 
 /// Names the build that can replay a recording which has diverged.
@@ -98,7 +98,7 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
     let mut file = open_input(path).map_err(words)?;
     let mut bytes = Vec::new();
     (&file).take(2 * MAGIC.len() as u64).read_to_end(&mut bytes).map_err(words)?;
-    if !bytes.starts_with(MAGIC) {
+    if !bytes.starts_with(SIGNATURE) {
         return Ok(bytes);
     }
 
@@ -119,24 +119,28 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-/// Replays the recording and prints it. Returns a message about the first difference.
-fn live(
-    replay: &mut Replay<'_>,
-    recorded_by: &Build,
+/// Replays the recording and prints it. Returns the input at which the replay has diverged, if it has.
+fn print_log<'a>(
+    replay: &mut Replay<'a>,
     args: &ReplayArgs,
     level: Level,
     out: &mut impl Write,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<Entry<'a>>, Failure> {
     let (begin, number) = (Instant::now(), Arc::new(AtomicU64::new(0)));
     let (before, current) = (panic::take_hook(), number.clone());
     panic::set_hook(Box::new(move |panic| {
         before(panic);
         eprintln!("==> This happened at input {}.", current.load(Ordering::Relaxed) + 1);
     }));
-    let mut difference = None;
+
     replay.agent().listen(args.notes);
-    while let Ok(step) = recording::step(replay) {
-        number.store(step.number, Ordering::Relaxed);
+    loop {
+        let entry = match replay.step() {
+            Ok(entry) => entry,
+            Err(Stop::Diverged(entry)) => return Ok(Some(entry)),
+            Err(Stop::Ended(_)) => break,
+        };
+        number.store(entry.number, Ordering::Relaxed);
         for heard in replay.agent().heard() {
             match heard {
                 Heard::Line(line_level, _) if line_level < level => {}
@@ -144,34 +148,25 @@ fn live(
                 Heard::Event(record) => monitor::print(&record, out)?,
             }
         }
-        if step.diverges && difference.is_none() {
-            difference = Some(format!("The replay first diverged at input {}.", step.number));
-            report(&step, replay, out)?;
-            writeln!(
-                out,
-                "==> From here on, the output is not faithful: the recorded agent may have acted differently."
-            )?;
-            suggest_build(recorded_by, out)?;
-        }
-        if args.until.is_some_and(|until| u64::try_from(until).is_ok_and(|until| until <= step.number)) {
-            writeln!(out, "==> Members after input {}:", step.number)?;
+        if args.until.is_some_and(|until| u64::try_from(until).is_ok_and(|until| until <= entry.number)) {
+            writeln!(out, "==> Members after input {}:", entry.number)?;
             print_line(out, &[&members::table(&replay.agent().members(), false)])?;
-            return Ok(difference);
+            return Ok(None);
         }
     }
+
     let count = number.load(Ordering::Relaxed);
     let took = begin.elapsed().as_secs_f64();
-    let outcome = if difference.is_none() { ": no divergence" } else { "" };
-    writeln!(out, "==> Replayed {count} inputs in {took:.1} s{outcome}")?;
-    Ok(difference)
+    writeln!(out, "==> Replayed {count} inputs in {took:.1} s: no divergence")?;
+    Ok(None)
 }
 
 /// Prints the input and the actions of the first difference.
-fn report(step: &AnyStep<'_>, replay: &Replay<'_>, out: &mut impl Write) -> Outcome {
-    writeln!(out, "==> Input {} at {} diverges from the recording:", step.number, time_text(step.clock))?;
-    writeln!(out, "    {}", without_bytes(&format!("{:?}", step.input)))?;
+fn report(entry: &Entry<'_>, replay: &Replay<'_>, out: &mut impl Write) -> Outcome {
+    writeln!(out, "==> Input {} at {} diverges from the recording:", entry.number, time_text(entry.clock))?;
+    writeln!(out, "    {}", without_bytes(&format!("{:?}", entry.input)))?;
     writeln!(out, "    Actions in this replay:")?;
-    for action in all_actions(replay.outbox()) {
+    for action in replay.outbox().actions() {
         writeln!(out, "      {}", without_bytes(&format!("{action:?}")))?;
     }
     Ok(())
@@ -207,8 +202,8 @@ impl Outline {
     fn of(mut reader: Reader<'_>) -> Outline {
         let (mut inputs, mut last) = (0, None);
         loop {
-            match next_entry(&mut reader) {
-                Ok(entry) => (inputs, last) = (inputs + 1, Some(entry.clock)),
+            match reader.entry() {
+                Ok(entry) => (inputs, last) = (entry.number, Some(entry.clock)),
                 Err((_, ending)) => return Outline { inputs, last, ending },
             }
         }
@@ -232,11 +227,10 @@ fn extract(mut reader: Reader<'_>, folder: &Path, out: &mut impl Write) -> Outco
     let failed = |path: &Path, error| format!("{}: {}", path.display(), os_words(&error)).into_bytes();
     // Packets of a cluster without a key hold payloads, and the recording itself is for its owner too.
     let dir = Dir::create_all(folder, 0o700).map_err(|error| failed(folder, error))?;
-    let (mut number, mut written) = (0_u64, 0);
-    while let Ok(entry) = next_entry(&mut reader) {
-        number += 1;
+    let mut written = 0;
+    while let Ok(entry) = reader.entry() {
         if let Input::Datagram { socket: Socket::Gossip, bytes, .. } = entry.input {
-            let name = format!("{number:08}");
+            let name = format!("{:08}", entry.number);
             let saved = dir.entry(&name).recreate(0o600).and_then(|mut file| file.write_all(bytes));
             saved.map_err(|error| failed(&folder.join(name), error))?;
             written += 1;

@@ -3,7 +3,7 @@
 use crate::support::transcript::{Case, Shell};
 use std::path::{Path, PathBuf};
 use std::{env, fs};
-use villein_agent::config::{File, Setting};
+use villein_agent::config::Setting;
 use villein_agent::internal::config::raw::{
     RawCheck, RawConfig, RawDuty, RawFile, RawKvToken, RawService, RawServiceCheck, Record, all_settings,
 };
@@ -80,8 +80,8 @@ fn row(setting: &Setting) -> String {
 /// One row for each thing that keys of this record need.
 fn rows_of_needs<R: Record>(place: &str) -> Vec<String> {
     let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
-    for (setting, needs) in R::KEYS.iter().zip(R::NEEDS) {
-        for need in *needs {
+    for setting in R::KEYS {
+        for need in setting.needs {
             match groups.iter_mut().find(|(what, _)| *what == need.what) {
                 Some((_, keys)) => keys.push(setting.key),
                 None => groups.push((need.what, vec![setting.key])),
@@ -159,7 +159,7 @@ fn compatibility_page_lists_only_existing_keys() {
     let rows = rows(files);
     assert!(rows.len() > 5, "{rows:?}");
     // One means nothing, here and elsewhere.
-    let unknown = rows.iter().filter(|row| !File::keys().contains(row));
+    let unknown = rows.iter().filter(|row| RawConfig::KEYS.iter().all(|setting| setting.key != **row));
     assert_eq!(unknown.collect::<Vec<_>>(), [&"MsgpackUseNewTimeFormat"]);
 }
 

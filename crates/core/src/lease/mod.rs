@@ -159,9 +159,8 @@ struct Destination {
 }
 
 impl Leases {
-    /// A machine that has just started, with what its earlier runs have left: a [`Past`], or only its `bound`.
-    pub fn new<'a>(terms: Terms, seed: [u8; 32], past: impl Into<Past<'a>>, now: Instant) -> Leases {
-        let past = past.into();
+    /// A machine that has just started, with what its earlier runs have left.
+    pub fn new(terms: Terms, seed: [u8; 32], past: Past<'_>, now: Instant) -> Leases {
         Leases {
             now,
             time_of_day: past.clock,

@@ -642,7 +642,7 @@ fn saved_voter_state_is_valid_once_and_under_the_same_terms() {
     let memory = leases.memory().expect("it votes");
     let past = Past { bound, clock: 0, longest, boot: b"boot", memory: &memory };
     let abstains =
-        |terms: &Terms, past: &Past<'_>| Leases::new(terms.clone(), [1; 32], past, now).abstains(now);
+        |terms: &Terms, past: &Past<'_>| Leases::new(terms.clone(), [1; 32], *past, now).abstains(now);
     assert!(!abstains(&terms, &past));
     let names = ["a", "b", "c"].map(Text::from).to_vec();
     let others = [

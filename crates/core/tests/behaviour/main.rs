@@ -1,7 +1,6 @@
 //! Tests of how nodes behave towards each other, with one directory per subject and one file per behaviour.
 
 mod commands;
-mod compat;
 mod events;
 mod gossip;
 mod keys;

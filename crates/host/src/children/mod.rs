@@ -13,7 +13,6 @@
 
 pub(crate) mod events_file;
 pub(crate) mod grpc;
-mod next;
 mod orphans;
 mod output;
 mod predecessors;
@@ -23,7 +22,6 @@ pub(crate) mod program;
 pub(crate) mod replica;
 mod shell;
 
-use self::next::NextChild;
 use self::orphans::Waited;
 use self::output::BoundedOutput;
 use self::predecessors::Predecessors;
@@ -52,13 +50,12 @@ use villein_rpc::system::os_words;
 
 /// Starts children, up to [`limits::CHILDREN`] at once.
 #[derive(Debug)]
-pub struct Children {
+pub(crate) struct Children {
     /// Each running child holds a clone of this, so the reference count is the number of children.
     places: Arc<()>,
     shared: Shared,
     probes: Pool,
     prober: Option<Prober>,
-    pub(crate) next: NextChild,
 }
 
 /// State that the threads of all children share.
@@ -74,7 +71,7 @@ struct Shared {
 
 impl Children {
     /// Makes an empty set of children. Their ends are put into `inbox`.
-    pub fn new(inbox: Sender) -> Children {
+    pub(crate) fn new(inbox: Sender) -> Children {
         Children::with(inbox, Waited::new())
     }
 
@@ -87,28 +84,17 @@ impl Children {
         let groups = Groups::default();
         let shared =
             Shared { inbox, groups, waited, predecessors: Predecessors::default(), private: Arc::default() };
-        Children {
-            places: Arc::new(()),
-            shared,
-            probes: Pool::default(),
-            prober: None,
-            next: NextChild::default(),
-        }
+        Children { places: Arc::new(()), shared, probes: Pool::default(), prober: None }
     }
 
     /// Names descriptors of which no child may have a copy when [`settle`](Children::settle) returns. Must be called
     /// before the first child is started.
-    pub fn withhold(&mut self, descriptors: Vec<RawFd>) {
+    pub(crate) fn withhold(&mut self, descriptors: Vec<RawFd>) {
         self.shared.private = descriptors.into();
     }
 
-    /// Starts a child. `Err` says why it cannot be started; then nothing is put into the inbox.
-    pub fn spawn(&self, id: ChildId, spawn: &Spawn) -> Result<(), String> {
-        if self.next.withdraw(id) { self.spawn_with(id, spawn, None) } else { Ok(()) }
-    }
-
-    /// Starts a child that has an entry in the events file.
-    pub(crate) fn spawn_with(
+    /// Starts a child, which may have an entry in the events file. `Err` says why it cannot be started; then nothing is put into the inbox.
+    pub(crate) fn spawn(
         &self,
         id: ChildId,
         spawn: &Spawn,
@@ -116,21 +102,10 @@ impl Children {
     ) -> Result<(), String> {
         self.has_room()?;
         let (group, mut spawn) = (spawn.own_group.then(|| self.shared.groups.expect(id)), spawn.clone());
-        let next = self.next.clone();
         self.start_thread(move |shared, place| {
             shared.predecessors.take_turn(&mut spawn);
-            let (mut id, mut running) = (id, shared.start(&spawn, group, entry));
-            loop {
-                let seen = wait_with_output(running, &shared.waited);
-                // The next child inherits the place, so it starts only if nothing holds the place any longer.
-                let is_free = seen.2.as_ref().is_none_or(OpenPipes::is_free);
-                let Some((next_id, spawn)) = is_free.then(|| next.take(id)).flatten() else {
-                    return shared.report(id, seen, place);
-                };
-                let group = spawn.own_group.then(|| shared.groups.expect(next_id));
-                shared.report(id, seen, place.clone());
-                (id, running) = (next_id, shared.start(&spawn, group, None));
-            }
+            let seen = wait_with_output(shared.start(&spawn, group, entry), &shared.waited);
+            shared.report(id, seen, place);
         })
     }
 
@@ -165,9 +140,8 @@ impl Children {
 
     /// Carries out a probe, which takes the place of a child. `Err` says why that is not possible.
     pub(crate) fn probe(&mut self, id: ChildId, probe: &villein_agent::io::Probe) -> Result<(), String> {
-        if let villein_agent::io::Probe::Connect { host, port, request, longest } = probe
-            && let Some(addr) = probe::literal(host, *port)
-        {
+        let villein_agent::io::Probe::Connect { host, port, request, longest } = probe;
+        if let Some(addr) = probe::literal(host, *port) {
             return self.queue_check(id, addr, Exchange::new(request), *longest);
         }
         let probe = probe.clone();
@@ -260,12 +234,12 @@ impl Children {
 
     /// Waits until each child that is being started runs its own program. Until then it has copies of the descriptors
     /// that are open in the agent.
-    pub fn settle(&self) {
+    pub(crate) fn settle(&self) {
         self.shared.waited.settle();
     }
 
     /// Asks the process group of a child to stop. Has no effect on a child that has ended or has no group of its own.
-    pub fn kill(&self, id: ChildId, how: Kill) {
+    pub(crate) fn kill(&self, id: ChildId, how: Kill) {
         if let Some(group) = self.shared.groups.lock().get_mut(&id) {
             group.kill_request = Some(how);
             if let Some(leader) = group.leader {
@@ -508,7 +482,7 @@ fn collect_output(
     captured: &mut BoundedOutput,
 ) -> bool {
     if let Some(exit) = exit {
-        // Most children end soon. Waiting for the end first saves a wake-up for the output, and so the next child
+        // Most children end soon. Waiting for the end first saves a wake-up for the output, and so the next handler
         // starts earlier. Until then the output fits into the pipe, or the child waits a moment.
         let _ = poll(&mut [PollFd::new(exit, PollFlags::IN)], limits::CHILD_SOON.try_into().ok().as_ref());
     }
@@ -588,7 +562,7 @@ mod tests {
 
     fn result(spawn: &Spawn) -> (ChildStatus, String, u64) {
         let (sender, mut inbox) = inbox();
-        Children::new(sender).spawn(ChildId(7), spawn).expect("there is room");
+        Children::new(sender).spawn(ChildId(7), spawn, None).expect("there is room");
         let (id, status, output, total) = end(&mut inbox);
         assert_eq!((id, inbox.take()), (ChildId(7), None));
         (status, output, total)
@@ -612,35 +586,6 @@ mod tests {
         assert_eq!(result(&shell("/nonexistent/x 2>/dev/null")).0, ChildStatus::Exited(127));
         let status = result(&shell("a\0b")).0;
         assert!(matches!(status, ChildStatus::NotStarted(_)), "{status:?}");
-    }
-
-    /// Runs a child with a second one queued behind it, and lets `meddle` act before the first one ends.
-    fn queued(meddle: impl FnOnce(&Children)) -> (Children, Inbox) {
-        let (sender, mut inbox) = inbox();
-        let children = Children::new(sender);
-        children
-            .spawn(ChildId(1), &Spawn { own_group: true, ..shell("exec sleep 600") })
-            .expect("there is room");
-        children.spawn_next(ChildId(1), ChildId(2), &shell("echo queued"));
-        meddle(&children);
-        children.kill(ChildId(1), Kill::AtOnce);
-        assert_eq!(end(&mut inbox).0, ChildId(1));
-        (children, inbox)
-    }
-
-    #[test]
-    fn queued_child_starts_once_after_predecessor() {
-        let (children, mut inbox) = queued(|_| ());
-        assert_eq!(end(&mut inbox), (ChildId(2), ChildStatus::Exited(0), "queued\n".to_owned(), 7));
-        children.spawn(ChildId(2), &shell("echo again")).expect("it has run already");
-        assert_eq!((Arc::strong_count(&children.places), inbox.take()), (1, None));
-    }
-
-    #[test]
-    fn cancelled_child_does_not_start() {
-        let (children, mut inbox) = queued(|children| children.cancel(ChildId(2)));
-        children.spawn(ChildId(2), &shell("echo direct")).expect("there is room");
-        assert_eq!(end(&mut inbox).2, "direct\n");
     }
 
     #[test]
@@ -671,7 +616,7 @@ mod tests {
         {
             let (sender, mut inbox) = inbox();
             let command = format!("printf begin; head -c {} /dev/zero | tr '\\0' x; echo end", length - 9);
-            Children::new(sender).spawn(ChildId(7), &shell(&command)).expect("there is room");
+            Children::new(sender).spawn(ChildId(7), &shell(&command), None).expect("there is room");
             let first = (beginning > 0).then(|| match wait_for_arrival(&mut inbox) {
                 Arrival::ChildOutput { id: ChildId(7), beginning } => beginning,
                 other => panic!("not the output of the child: {other:?}"),
@@ -691,7 +636,7 @@ mod tests {
     fn descendant_holding_output_is_not_awaited() {
         let (sender, mut inbox) = inbox();
         let children = Children::new(sender);
-        children.spawn(ChildId(1), &shell("sleep 30 & echo $!")).expect("there is room");
+        children.spawn(ChildId(1), &shell("sleep 30 & echo $!"), None).expect("there is room");
         let (_, status, output, _) = end(&mut inbox);
         assert_eq!(status, ChildStatus::Exited(0));
         assert_eq!(Arc::strong_count(&children.places), 2, "the sleeper holds its place");
@@ -707,7 +652,7 @@ mod tests {
         let children = Children::new(sender);
         let mut spawn = shell("exec 3<&0; sleep 30 <&3 >/dev/null 2>&1 & echo $!");
         spawn.stdin = vec![b'x'; limits::CHILD_PIPE + 1].into();
-        children.spawn(ChildId(1), &spawn).expect("there is room");
+        children.spawn(ChildId(1), &spawn, None).expect("there is room");
         let (_, status, output, _) = end(&mut inbox);
         assert_eq!(status, ChildStatus::Exited(0));
         assert_eq!(Arc::strong_count(&children.places), 2, "the sleeper holds its place");
@@ -722,11 +667,11 @@ mod tests {
         let (sender, mut inbox) = inbox();
         let mut children = Children::new(sender);
         let taken: Vec<Arc<()>> = (0..limits::CHILDREN).map(|_| children.places.clone()).collect();
-        assert!(children.spawn(ChildId(1), &shell("")).is_err());
+        assert!(children.spawn(ChildId(1), &shell(""), None).is_err());
         assert_eq!(inbox.take(), None);
         drop(taken);
         children.places = Arc::new(());
-        children.spawn(ChildId(2), &shell("")).expect("there is room again");
+        children.spawn(ChildId(2), &shell(""), None).expect("there is room again");
         assert_eq!(end(&mut inbox).1, ChildStatus::Exited(0));
     }
 
@@ -757,7 +702,7 @@ mod tests {
             let ready = dir.at(&number.to_string());
             let command = format!("(sleep 1000; echo survived) & echo $! >{}; wait", ready.display());
             let spawn = Spawn { own_group: true, ..shell(&command) };
-            children.spawn(ChildId(number), &spawn).expect("there is room");
+            children.spawn(ChildId(number), &spawn, None).expect("there is room");
             wait_for_file(&ready);
             children.kill(ChildId(number), how);
             let ended = end(&mut inbox);
@@ -782,7 +727,9 @@ mod tests {
         for command in
             [format!("sh -c \"{script}\"; true"), format!("sh -c \"{script}\" >/dev/null 2>&1; true")]
         {
-            children.spawn(ChildId(1), &Spawn { own_group: true, ..shell(&command) }).expect("there is room");
+            children
+                .spawn(ChildId(1), &Spawn { own_group: true, ..shell(&command) }, None)
+                .expect("there is room");
             wait_for_file(&ready);
             children.kill(ChildId(1), Kill::Politely);
             assert_eq!(end(&mut inbox).1, ChildStatus::Signaled(15));
@@ -801,7 +748,9 @@ mod tests {
         for output in ["", ">/dev/null 2>&1"] {
             let command =
                 format!("trap '' TERM; sleep 1000 {output} & trap - TERM; echo $! >{ready_shown}; wait");
-            children.spawn(ChildId(1), &Spawn { own_group: true, ..shell(&command) }).expect("there is room");
+            children
+                .spawn(ChildId(1), &Spawn { own_group: true, ..shell(&command) }, None)
+                .expect("there is room");
             wait_for_file(&ready);
             children.kill(ChildId(1), Kill::Politely);
             let descendant: i32 =
@@ -888,7 +837,7 @@ mod tests {
             ready.display(),
             go.display()
         );
-        children.spawn(ChildId(1), &shell(&command)).expect("there is room");
+        children.spawn(ChildId(1), &shell(&command), None).expect("there is room");
         wait_for_file(&ready);
         children.kill(ChildId(1), Kill::AtOnce);
         fs::write(go, "").expect("the directory can be written");

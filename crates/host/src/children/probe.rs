@@ -14,13 +14,9 @@ use villein_rpc::system::os_words;
 
 /// Performs a probe. Returns what it has found, or why it has failed.
 pub fn perform(probe: &Probe) -> Result<Vec<u8>, String> {
-    match probe {
-        Probe::Listeners { port } => listeners(&[*port], |addr| addr.ip().to_string()),
-        Probe::Connect { host, port, request, longest } => {
-            let mut stream = connect(host, *port, false, Instant::now() + *longest)?;
-            Exchange::new(request).run(&mut stream)
-        }
-    }
+    let Probe::Connect { host, port, request, longest } = probe;
+    let mut stream = connect(host, *port, false, Instant::now() + *longest)?;
+    Exchange::new(request).run(&mut stream)
 }
 
 /// What a probe has found.
@@ -97,9 +93,9 @@ pub(crate) fn accepts(addr: SocketAddr, longest: Duration) -> Result<(), String>
 }
 
 /// One line for each socket that listens on one of these ports.
-pub(crate) fn listeners(ports: &[u16], line: fn(&SocketAddr) -> String) -> Result<Vec<u8>, String> {
+pub(crate) fn listeners(ports: &[u16]) -> Result<Vec<u8>, String> {
     let all = listening::on_ports(ports).map_err(|error| format!("/proc/net: {}", os_words(&error)))?;
-    Ok(all.iter().map(|addr| line(addr) + "\n").collect::<String>().into_bytes())
+    Ok(all.iter().map(|addr| addr.to_string() + "\n").collect::<String>().into_bytes())
 }
 
 /// A request, if there is one, and its response.
@@ -283,8 +279,9 @@ mod tests {
             UdpSocket::bind("127.61.0.2:0").expect("it is free"),
         );
         for addr in [tcp.local_addr(), udp.local_addr()].map(|addr| addr.expect("it is bound")) {
-            let all = found(&Probe::Listeners { port: addr.port() }).expect("there is /proc");
-            assert!(all.lines().any(|ip| ip == addr.ip().to_string()), "{all}");
+            let all =
+                String::from_utf8(listeners(&[addr.port()]).expect("there is /proc")).expect("it is text");
+            assert!(all.lines().any(|line| line == addr.to_string()), "{all}");
         }
     }
 

@@ -113,7 +113,7 @@ fn serve(mut woken: &PipeReader, queue: &mpsc::Receiver<Job>, inbox: &Sender) {
             for Job { id, task, place } in queue.try_iter() {
                 match task {
                     Task::ListListeners(ports) => {
-                        ended.push((id, probe::listeners(&ports, ToString::to_string)));
+                        ended.push((id, probe::listeners(&ports)));
                     }
                     Task::Connect(check) => match connect(check.addr) {
                         // A connection within this host is established already.

@@ -66,7 +66,7 @@ fn state_for_next_run(run: Run) {
             config.node.snapshot = true;
             config.node.leave_propagate_delay = Duration::ZERO;
             // Until a child runs its own program, it has copies of all open descriptors.
-            config.handlers = vec![Handler::parse(b"member-leave=true").expect("a handler")];
+            config.dynamic.handlers = vec![Handler::parse(b"member-leave=true").expect("a handler")];
         });
         let mut clients = [agent.greeted(), agent.greeted()];
         // A client that monitors the log has more to read at the end.
@@ -77,7 +77,7 @@ fn state_for_next_run(run: Run) {
         clients[0].write_all(b"\x82\xa7Command\xa5leave\xa3Seq\x09").expect("the agent listens");
         assert_eq!(read(&mut clients[0], OK.len() + 1), [OK, b"\x09"].concat());
         let gossip = bind::gossip(agent.gossip.ip(), agent.gossip.port());
-        let rpc = bind::rpc(&agent.rpc.to_string());
+        let rpc = bind::clients(&agent.rpc.to_string());
         let snapshot = Snapshot::open(&path);
         let refused = [gossip.err(), rpc.err(), snapshot.err()];
         assert_eq!(refused, [const { None }; 3], "round {round}");
@@ -126,7 +126,7 @@ fn end_in_the_middle(run: Run, signal: Signal, status: u8) {
     let script = format!("member-join=while [ -e {} ]; do sleep 0.02; done", busy.display());
     let agent = AgentThread::ready_with(run, "alpha", |config| {
         patient(config);
-        config.handlers = vec![Handler::parse(script.as_bytes()).expect("a handler")];
+        config.dynamic.handlers = vec![Handler::parse(script.as_bytes()).expect("a handler")];
     });
     let state = state_of(&agent);
     let half: Vec<_> = (0..20)

@@ -21,14 +21,14 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use villein_agent::config::Config;
+use villein_agent::config::Settings;
 use villein_agent::io::Signal;
 use villein_core::config::{Config as NodeConfig, Profile};
 use villein_core::member::WireAddr;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::wire::message::{Ack, Message, Ping, StreamMessage};
-use villein_core::wire::serf::{self, Codec, Parts, Settings, Side, StreamReader};
+use villein_core::wire::serf::{self, Codec, Parts, Side, StreamReader};
 use villein_rpc::Client;
 
 /// Longest time that something that must happen may take on a busy machine.
@@ -97,7 +97,7 @@ pub(super) struct AgentThread {
 }
 
 impl AgentThread {
-    pub(super) fn start(run: Run, name: &str, change: impl FnOnce(&mut Config)) -> AgentThread {
+    pub(super) fn start(run: Run, name: &str, change: impl FnOnce(&mut Settings)) -> AgentThread {
         AgentThread::start_with(run, name, Extras::default(), change)
     }
 
@@ -105,16 +105,16 @@ impl AgentThread {
         run: Run,
         name: &str,
         extras: Extras,
-        change: impl FnOnce(&mut Config),
+        change: impl FnOnce(&mut Settings),
     ) -> AgentThread {
         let gossip = bind::gossip(LOOPBACK, 0).expect("there are free ports");
-        let rpc = bind::rpc("127.0.0.1:0").expect("there are free ports");
-        let rpc_addr = rpc.listener.local_addr().expect("it is bound");
+        let (rpc, rpc_text, _) = bind::tcp_for_clients("127.0.0.1:0").expect("there are free ports");
+        let rpc_addr = rpc.local_addr().expect("it is bound");
         let gossip_addr = SocketAddr::new(LOOPBACK, gossip.port);
-        let mut config = config(name, gossip_addr, &rpc.shown);
+        let mut config = config(name, gossip_addr, &rpc_text);
         change(&mut config);
         let screen = Screen::default();
-        let sockets = Sockets::new(gossip, rpc.listener, extras.multicast);
+        let sockets = Sockets::new(gossip, rpc, extras.multicast);
         let boot = Boot::new(config, sockets, extras.kept, screen.clone())
             .expect("the machine has a thread and a seed");
         if extras.signals {
@@ -135,7 +135,7 @@ impl AgentThread {
         AgentThread::ready_with(run, name, |_| {})
     }
 
-    pub(super) fn ready_with(run: Run, name: &str, change: impl FnOnce(&mut Config)) -> AgentThread {
+    pub(super) fn ready_with(run: Run, name: &str, change: impl FnOnce(&mut Settings)) -> AgentThread {
         let agent = AgentThread::start(run, name, change);
         agent.screen.wait_for("==> Log data will now stream in");
         agent
@@ -194,21 +194,20 @@ impl AgentThread {
     }
 }
 
-pub(crate) fn config(name: &str, gossip: SocketAddr, rpc_text: &str) -> Config {
+pub(crate) fn config(name: &str, gossip: SocketAddr, rpc_text: &str) -> Settings {
     let mut node = NodeConfig::new(Text::from(name), WireAddr::from_ip(gossip.ip()), gossip.port());
     node.profile = Profile::LOCAL;
     // Without compression the sent bytes can be compared with the expected ones.
     node.compression = false;
-    Config {
-        profile_name: "local".to_owned(),
-        rpc_text: rpc_text.to_owned(),
-        log_level: Level::Debug,
-        ..Config::new(node, machine::machine())
-    }
+    let mut settings = Settings::new(node, machine::machine());
+    "local".clone_into(&mut settings.profile_name);
+    rpc_text.clone_into(&mut settings.rpc_text);
+    settings.dynamic.log_level = Level::Debug;
+    settings
 }
 
 /// Gives streams much time, for checks that are not about time limits.
-pub(super) fn patient(config: &mut Config) {
+pub(super) fn patient(config: &mut Settings) {
     config.node.profile.tcp_timeout = Duration::from_mins(2);
 }
 
@@ -328,7 +327,7 @@ pub(super) fn reset(stream: TcpStream) {
 
 /// Codec without any layers; it can read compressed messages.
 pub(super) fn codec() -> Codec {
-    Codec::new(Settings {
+    Codec::new(serf::Settings {
         label: Vec::new(),
         skip_inbound_label_check: false,
         keyring: None,

@@ -84,7 +84,7 @@ fn children_and_sleep(run: Run) {
     const TURNS: u64 = 30;
     let handler =
         Handler::parse(b"member-join=echo \"$SERF_EVENT heard by $SERF_SELF_NAME\"; cat").expect("a handler");
-    let agent = AgentThread::start(run, "alpha", |config| config.handlers = vec![handler]);
+    let agent = AgentThread::start(run, "alpha", |config| config.dynamic.handlers = vec![handler]);
     agent.screen.wait_for("member-join heard by alpha");
     let before = agent.turns.load(Ordering::Relaxed);
     // This does not wait for an event: the agent is observed for exactly this time.
@@ -104,7 +104,7 @@ fn children_in_turn(run: Run) {
     let agent = AgentThread::ready_with(run, "alpha", |config| {
         let profile = &mut config.node.profile;
         (profile.probe_interval, profile.push_pull_interval) = (NEVER, NEVER);
-        config.handlers = vec![Handler::parse(script.as_bytes()).expect("a handler")];
+        config.dynamic.handlers = vec![Handler::parse(script.as_bytes()).expect("a handler")];
     });
     let mut client = agent.rpc_client();
     for number in 0..EVENTS {
@@ -126,7 +126,7 @@ fn a_script_out_of_time(run: Run) {
     // message.
     let command = b"{timeout=100ms}member-join=echo started; sleep 1000 & sleep 1000";
     let handler = Handler::parse(command).expect("a handler");
-    let agent = AgentThread::start(run, "alpha", |config| config.handlers = vec![handler]);
+    let agent = AgentThread::start(run, "alpha", |config| config.dynamic.handlers = vec![handler]);
     agent.screen.wait_for("timed out after 100ms: started");
     agent.stop();
 }

@@ -14,7 +14,7 @@ use std::iter;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
 use std::time::Instant;
-use villein_agent::config::Config;
+use villein_agent::config::Settings;
 use villein_core::rng::Rng;
 use villein_core::wire::message::{SerfMessage, StreamMessage};
 use villein_core::wire::serf::{decode_serf, decode_stream, encode_push_pull};
@@ -195,7 +195,7 @@ fn a_long_pipeline(run: Run) {
 fn large_states(run: Run) {
     const EVENTS: usize = 400;
     const PAYLOAD: usize = 8 << 10;
-    let roomy = |config: &mut Config| {
+    let roomy = |config: &mut Settings| {
         patient(config);
         (config.node.user_event_size_limit, config.node.udp_buffer_size) = (9 << 10, 10 << 10);
     };

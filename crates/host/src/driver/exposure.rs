@@ -12,7 +12,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use villein_agent::internal::config::decoder::decode;
-use villein_agent::internal::io::{ExposedFiles, InspectedFiles, SecretFiles};
+use villein_agent::internal::io::{InspectedFiles, SecretFiles};
 use villein_agent::io::FileOp;
 use villein_rpc::reload::{CONFIG_DIR, PRIVATE_COPIES};
 use villein_rpc::system::os_words;
@@ -23,8 +23,7 @@ const OTHERS_WRITE: u32 = 0o002;
 const STICKY: u32 = 0o1000;
 
 pub(super) fn find(request: &SecretFiles) -> InspectedFiles {
-    let mut found = InspectedFiles::default();
-    found.exposed.id = request.id;
+    let mut found = InspectedFiles { id: request.id, ..InspectedFiles::default() };
 
     for path in request.config.iter().map(|path| Path::new(OsStr::from_bytes(path))) {
         inspect_config(path, &mut found);
@@ -33,7 +32,7 @@ pub(super) fn find(request: &SecretFiles) -> InspectedFiles {
         }
     }
     for path in request.private.iter().map(|path| Path::new(OsStr::from_bytes(path))) {
-        record(&mut found.exposed, path, is_exposed(path));
+        record(&mut found, path, is_exposed(path));
     }
     found
 }
@@ -42,10 +41,10 @@ fn inspect_config(path: &Path, found: &mut InspectedFiles) {
     let listing = fs::metadata(path).and_then(|_| files::config_files(path).map_err(io::Error::other));
     let listed = match listing {
         Ok(listing) => listing.files,
-        Err(error) => return record(&mut found.exposed, path, Err(error)),
+        Err(error) => return record(found, path, Err(error)),
     };
     for file in &listed {
-        record(&mut found.exposed, file, is_config_exposed(file));
+        record(found, file, is_config_exposed(file));
     }
 
     for part in listed.iter().map(PathBuf::as_path).chain([path]).filter_map(world_writable_part) {
@@ -63,7 +62,7 @@ fn inspect_originals(directory: &Path, found: &mut InspectedFiles) {
         // The agent may be unable to list it, but no other user reaches its files.
         Ok(_) => {}
         Err(error) => {
-            found.exposed.failed.push((directory.as_os_str().as_bytes().to_vec(), os_words(&error)));
+            found.failed.push((directory.as_os_str().as_bytes().to_vec(), os_words(&error)));
         }
     }
 }
@@ -85,7 +84,7 @@ fn world_writable_part(path: &Path) -> Option<PathBuf> {
     None
 }
 
-fn record(found: &mut ExposedFiles, path: &Path, is_exposed: io::Result<bool>) {
+fn record(found: &mut InspectedFiles, path: &Path, is_exposed: io::Result<bool>) {
     // The remedy is not run in the agent's working directory.
     let path = std::path::absolute(path).as_deref().unwrap_or(path).as_os_str().as_bytes().to_vec();
     match is_exposed {
@@ -146,8 +145,8 @@ mod tests {
 
         let mut found = InspectedFiles::default();
         inspect_originals(&outer.at("etc"), &mut found);
-        assert_eq!(found.exposed.failed, []);
-        [found.exposed.readable, found.writable].map(|paths| {
+        assert_eq!(found.failed, []);
+        [found.readable, found.writable].map(|paths| {
             let names =
                 paths.iter().filter_map(|path| Path::new(OsStr::from_bytes(path)).file_name()?.to_str());
             names.collect::<Vec<_>>().join(" ")
@@ -168,6 +167,6 @@ mod tests {
     fn missing_originals_are_not_examined() {
         let mut found = InspectedFiles::default();
         inspect_originals(&TempDir::new().at("etc"), &mut found);
-        assert_eq!(found.exposed.failed.len(), 1);
+        assert_eq!(found.failed.len(), 1);
     }
 }

@@ -88,7 +88,7 @@ impl Machine {
             }
             Action::Spawn { id, spawn } => {
                 let entry = self.writers.take_entry(id);
-                self.answers.expect_exit(id, self.children.spawn_with(id, spawn, entry));
+                self.answers.expect_exit(id, self.children.spawn(id, spawn, entry));
             }
             Action::Run { id, program } => self.run(id, program),
             Action::Adopt { id, process } => self.adopt(id, process),

@@ -45,7 +45,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Instant;
 use villein_agent::Agent;
 use villein_agent::internal::agent;
-use villein_agent::internal::io::{Action, Input, all_actions};
+use villein_agent::internal::io::{Action, Input};
 use villein_agent::io::{Conn, ConnEvent, Outbox, Printed, ProcessEnv, Socket};
 use villein_core::time::Instant as Virtual;
 use villein_rpc::system::os_words;
@@ -245,8 +245,8 @@ impl Driver {
             let process_env = std::mem::take(&mut self.process_env);
             let has_log = agent::store_log(&self.agent).is_some_and(|log| log.exists());
             // The clock of leases is reported first too, so that the agent never counts on another one.
-            ended = (self.dispatch(Input::Enable, net))
-                .or_else(|| self.dispatch(Input::Surroundings(process_env), net))
+            ended = self
+                .dispatch(Input::Surroundings(process_env), net)
                 .or_else(|| self.dispatch(Input::Aliases(crate::net::aliases::find()), net))
                 .or_else(|| has_log.then(|| self.dispatch(Input::StoreLogFound, net)).flatten())
                 .or_else(|| self.dispatch(Input::Started, net));
@@ -344,7 +344,7 @@ impl Driver {
     /// Sends clients the last messages of an agent that has ended. A client that waited for them may start another
     /// agent.
     pub fn dismiss_clients(&mut self, net: &mut impl Net) {
-        for action in all_actions(&self.outbox).filter(is_for_client) {
+        for action in self.outbox.actions().filter(is_for_client) {
             self.machine.perform(&action, net);
         }
         self.outbox.clear();
@@ -499,11 +499,7 @@ impl Driver {
     fn dispatch(&mut self, input: Input<'_>, net: &mut impl Net) -> Option<u8> {
         let is_preamble = matches!(
             input,
-            Input::Enable
-                | Input::Surroundings(_)
-                | Input::Aliases(_)
-                | Input::EventsRead(_)
-                | Input::Boottime { .. }
+            Input::Surroundings(_) | Input::Aliases(_) | Input::EventsRead(_) | Input::Boottime { .. }
         );
         if self.started
             && !is_preamble
@@ -514,7 +510,7 @@ impl Driver {
         }
         let clock = self.clock.read();
         self.machine.answers.extend(self.machine.writers.record(clock, &input));
-        agent::begin(&mut self.agent, clock, input, &mut self.outbox);
+        self.agent.begin(clock, input, &mut self.outbox);
         // A client gets the answer to its request before the agent goes on.
         let ended = self.perform(net);
         self.agent.finish(&mut self.outbox);
@@ -526,7 +522,9 @@ impl Driver {
         let is_last = self.outbox.has_exit();
         // The agent's last messages to clients wait until its sockets and files are free.
         let waits = |action: &Action<'_>| is_last && is_for_client(action);
-        let ended = all_actions(&self.outbox)
+        let ended = self
+            .outbox
+            .actions()
             .filter(|action| !waits(action))
             .find_map(|action| self.machine.perform(&action, net));
         self.machine.children.start_probes();
@@ -555,8 +553,8 @@ mod tests {
     use villein_agent::config::{Discover, Family};
     use villein_agent::io::ChildStatus;
     use villein_agent::io::{ChildId, ConfigFile, Contents, Kill, SaveId, Signal, Sink, Spawn, StoreOp};
+    use villein_core::internal::Snapshot as SnapshotContents;
     use villein_core::mdns::{GROUP_V4, Via};
-    use villein_core::snapshot::Restored;
 
     /// Network that refuses every datagram, and records those and the connections that were ended.
     #[derive(Debug, Default)]
@@ -603,7 +601,7 @@ mod tests {
         let (clock, screen) = (Clock::new(), Screen::default());
         let mut config = config("alpha", SocketAddr::from(([127, 0, 0, 1], 7946)), "127.0.0.1:7373");
         config.discover = discover;
-        let agent = Agent::new(config, [7; 32], Restored::default(), clock.now());
+        let agent = Agent::new(config.into(), [7; 32], SnapshotContents::default(), clock.now());
         let (sender, inbox) = inbox();
         let console = Console::new(screen.clone(), sender.clone()).expect("a thread");
         let writers = Writers::new(None, Sinks::default(), sender.clone()).expect("threads");

@@ -17,7 +17,7 @@ use villein_agent::io::Signal;
 
 /// Starts to turn SIGINT, SIGTERM, SIGHUP and SIGUSR1 into arrivals; they no longer kill the process. SIGUSR2 only
 /// reaches a driver, as the news of a rejected reload.
-pub fn watch(inbox: Sender) -> io::Result<()> {
+pub(crate) fn watch(inbox: Sender) -> io::Result<()> {
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP, SIGUSR1, SIGUSR2])?;
     if is_ignored(SIGCHLD).unwrap_or(true) {
         signals.add_signal(SIGCHLD)?;

@@ -19,9 +19,8 @@ use std::panic;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use villein_agent::internal::io::Input;
-use villein_agent::internal::recording::put_input;
 use villein_agent::io::{Clock, Outbox};
-use villein_agent::recording::{Build, End, Event, Header, MAGIC, Scribe};
+use villein_agent::recording::{Build, End, Header, SIGNATURE, Scribe};
 
 /// Size limit of a recording when the operator sets none, in MiB: enough for days of a small cluster, or hours of a
 /// large one.
@@ -91,10 +90,11 @@ fn open(path: &Path) -> Result<Option<File>, String> {
 
 fn check_beginning(file: &File, path: &Path) -> Result<(), String> {
     let mut start = Vec::new();
-    file.take(MAGIC.len() as u64)
+    // The last recording may be of an earlier release.
+    file.take(SIGNATURE.len() as u64)
         .read_to_end(&mut start)
         .map_err(|error| path_error("open", path, &error))?;
-    if MAGIC.starts_with(&start) {
+    if SIGNATURE.starts_with(&start) {
         return Ok(());
     }
     let path = path.display();
@@ -171,7 +171,7 @@ impl Recorder {
     /// Records the next input of the agent. `Err` says why the recording ends here.
     pub(crate) fn on_input(&mut self, clock: Clock, input: &Input<'_>) -> Result<(), String> {
         self.clock = clock;
-        put_input(&self.scribe, clock, input.clone(), &mut self.frame);
+        self.scribe.put_input(clock, input, &mut self.frame);
         let length = self.length + self.frame.len() as u64;
         let (end, why) = if length > self.limit << 20 {
             (End::Full, format!("it has reached its size limit of {} MiB", self.limit))
@@ -192,7 +192,7 @@ impl Recorder {
 
     /// Writes the end of the recording.
     fn end(&mut self, end: End) {
-        self.scribe.put(self.clock, Event::End(end), &mut self.frame);
+        self.scribe.put_end(self.clock, end, &mut self.frame);
         let mut waiting = self.shared.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.append(&mut self.frame);
         drop(waiting);
@@ -242,16 +242,16 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
     use std::thread;
     use std::time::{Duration, Instant};
-    use villein_agent::config::{HostFacts, RecordedConfig, Sources};
-    use villein_agent::recording::{self, Reader};
+    use villein_agent::config::{HostFacts, Sources};
+    use villein_agent::recording::{self, MAGIC, Reader, RecordedConfig};
     use villein_core::time::Instant as Virtual;
 
     const CLOCK: Clock = Clock { now: Virtual::ORIGIN, unix_seconds: 0, offset_seconds: 0 };
 
     fn header() -> Header<'static> {
         let found = HostFacts::new(SocketAddr::from(([127, 0, 0, 1], 7946)), machine());
-        let recipe = RecordedConfig::new(&Sources::default(), found);
-        Header { build: Build::of(b""), recipe, seed: [0; 32], snapshot: b"", clock: CLOCK }
+        let config = RecordedConfig::new(&Sources::default(), found, None);
+        Header { build: Build::of(b""), config, seed: [0; 32], snapshot: b"", clock: CLOCK }
     }
 
     fn start(recording: Recording) -> (Recorder, Inbox) {
@@ -305,6 +305,14 @@ mod tests {
             assert_eq!(read(&path), (life, recording::Ending::Proper(End::Exit)));
             assert_eq!(earlier.exists().then(|| read(&earlier).0), (life > 1).then(|| life - 1));
         }
+    }
+
+    #[test]
+    fn recording_of_earlier_format_is_kept_as_the_previous_one() {
+        let dir = TempDir::new();
+        let path = dir.with("r", "villein recording 1\nframes");
+        let _recording = create(&path);
+        assert_eq!(fs::read(dir.at("r.1")).expect("it is kept"), b"villein recording 1\nframes");
     }
 
     #[test]

@@ -13,11 +13,11 @@ use villein_rpc::system::port_number;
 use villein_text::address::split_port;
 
 /// Gossip port when the operator names none.
-pub const GOSSIP_PORT: u16 = 7946;
+pub(crate) const GOSSIP_PORT: u16 = 7946;
 
 /// Host, which may be empty, and port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostPort {
+pub(crate) struct HostPort {
     /// Name, or address without brackets; empty means every address of this machine.
     pub host: String,
     /// Port; `None` if the text has none.
@@ -26,7 +26,7 @@ pub struct HostPort {
 
 impl HostPort {
     /// Parses a text. `Err` is the reason, such as `address 99999: invalid port`.
-    pub fn parse(text: &str) -> Result<HostPort, String> {
+    pub(crate) fn parse(text: &str) -> Result<HostPort, String> {
         let text = text.trim();
         let (host, port) = split_port(text)?;
         if host.contains(['[', ']']) {
@@ -37,7 +37,7 @@ impl HostPort {
     }
 
     /// Returns the port, which the text must have. `text` is the text that was parsed.
-    pub fn needed_port(&self, text: &str) -> Result<u16, String> {
+    pub(crate) fn needed_port(&self, text: &str) -> Result<u16, String> {
         self.port.ok_or_else(|| {
             let hint = in_brackets(text).map(|meant| format!(": write {meant}")).unwrap_or_default();
             format!("address {text}: missing port in address{hint}")
@@ -45,7 +45,7 @@ impl HostPort {
     }
 
     /// Returns the first address of the host, IPv4 before IPv6; `None` for an empty host. May look up a name.
-    pub fn resolve(&self) -> Result<Option<IpAddr>, String> {
+    pub(crate) fn resolve(&self) -> Result<Option<IpAddr>, String> {
         if self.host.is_empty() {
             return Ok(None);
         }
@@ -64,7 +64,7 @@ pub(crate) fn in_brackets(text: &str) -> Option<String> {
 
 /// Address on which the agent listens for gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bind {
+pub(crate) struct Bind {
     /// IP address; unspecified for every address of this machine.
     pub ip: IpAddr,
     /// Port; 0 for any free one.
@@ -75,7 +75,7 @@ pub struct Bind {
 
 impl Bind {
     /// Parses the operator's bind address. An empty text, an empty host and `0.0.0.0` mean the same.
-    pub fn parse(text: &str) -> Result<Bind, String> {
+    pub(crate) fn parse(text: &str) -> Result<Bind, String> {
         let parsed = HostPort::parse(text)?;
         let ip = parsed.resolve()?;
         Ok(Bind {
@@ -86,13 +86,13 @@ impl Bind {
     }
 
     /// Address for the banner, with the actual port.
-    pub fn shown(&self, port: u16) -> String {
+    pub(crate) fn shown(&self, port: u16) -> String {
         if self.host_is_empty { format!(":{port}") } else { SocketAddr::new(self.ip, port).to_string() }
     }
 }
 
 /// Parses the advertised address.
-pub fn parse_advertise(text: &str) -> Result<SocketAddr, String> {
+pub(crate) fn parse_advertise(text: &str) -> Result<SocketAddr, String> {
     let parsed = HostPort::parse(text)?;
     let ip = parsed.resolve()?.ok_or_else(|| format!("address {text}: missing host"))?;
     Ok(SocketAddr::new(ip, parsed.port.unwrap_or(GOSSIP_PORT)))

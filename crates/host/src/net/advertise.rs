@@ -34,7 +34,7 @@ const LAYERS: u32 = 8;
 
 /// Addresses and interfaces of a machine, as far as the choice depends on them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Network {
+pub(crate) struct Network {
     /// Addresses of all interfaces, in the order of the system.
     pub addrs: Vec<InterfaceAddr>,
     /// Interface of the default route. That of a duty does not count.
@@ -47,7 +47,7 @@ pub struct Network {
 
 impl Network {
     /// Reads the network of this machine.
-    pub fn of_machine() -> Network {
+    pub(crate) fn of_machine() -> Network {
         let addrs = crate::net::interface::all();
         let table = fs::read_to_string("/proc/net/route").unwrap_or_default();
         let mut names: Vec<String> = addrs.iter().map(|addr| addr.name.clone()).collect();
@@ -70,7 +70,7 @@ impl Network {
 
     /// Chooses the advertised address; `None` if there is no private one. IPv6 is allowed only if the agent
     /// listens on it (`ipv6`).
-    pub fn announced(&self, ipv6: bool) -> Option<IpAddr> {
+    pub(crate) fn announced(&self, ipv6: bool) -> Option<IpAddr> {
         let leads_out =
             |name: &String| !self.inner_bridges.contains(name) || self.default_route.as_ref() == Some(name);
         self.best(|addr| leads_out(&addr.name) && (ipv6 || addr.ip.is_ipv4()))
@@ -120,13 +120,8 @@ impl Network {
     }
 
     /// Whether the machine has any network.
-    pub fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         self.global().next().is_some()
-    }
-
-    /// Whether a program that listens on all IPv4 addresses may be reachable from the Internet.
-    pub fn has_public_v4(&self) -> bool {
-        self.global().any(|ip| ip.is_ipv4() && !is_private(ip))
     }
 }
 
@@ -294,20 +289,16 @@ mod tests {
     }
 
     #[test]
-    fn connectivity_and_public_reachability_are_detected() {
-        for (addr, is_connected, has_public_v4) in [
-            ("eth0 1.2.3.4/24", true, true),
-            ("eth0 10.0.0.1/24", true, false),
-            ("eth0 2600::1/64", true, false),
-            ("eth0 169.254.3.3/16", false, false),
-            ("lo 127.0.0.1/8", false, false),
+    fn connectivity_is_detected() {
+        for (addr, is_connected) in [
+            ("eth0 1.2.3.4/24", true),
+            ("eth0 10.0.0.1/24", true),
+            ("eth0 2600::1/64", true),
+            ("eth0 169.254.3.3/16", false),
+            ("lo 127.0.0.1/8", false),
         ] {
             let network = network("", &[addr]);
-            assert_eq!(
-                (network.is_connected(), network.has_public_v4()),
-                (is_connected, has_public_v4),
-                "{addr}"
-            );
+            assert_eq!(network.is_connected(), is_connected, "{addr}");
         }
     }
 

@@ -28,20 +28,6 @@ pub struct Listeners {
     pub port: u16,
 }
 
-#[doc(hidden)] // Its name in release 0.1.0.
-pub use self::Listeners as Gossip;
-
-/// Listener for RPC clients.
-#[derive(Debug)]
-pub struct Rpc {
-    /// The listening socket.
-    pub listener: TcpListener,
-    /// Address for the banner: as configured, but with the actual port.
-    pub shown: String,
-    /// Whether only programs on this machine can reach it.
-    pub is_local: bool,
-}
-
 /// Returns the parsed address of a port for clients, its port, and the addresses to try.
 pub(crate) fn client_addrs(text: &str) -> Result<(HostPort, u16, Vec<SocketAddr>), String> {
     let parsed = HostPort::parse(text)?;
@@ -58,16 +44,9 @@ pub(crate) fn client_addrs(text: &str) -> Result<(HostPort, u16, Vec<SocketAddr>
     Ok((parsed, port, hosts))
 }
 
-/// Listens for RPC clients on TCP.
-pub fn rpc(text: &str) -> Result<Rpc, String> {
-    let failed = |why: String| format!("Error starting RPC listener: {why}");
-    let (listener, shown, is_local) = tcp_for_clients(text).map_err(|error| failed(error.message))?;
-    Ok(Rpc { listener, shown, is_local })
-}
-
 /// Listener for clients, of whatever protocol.
 #[derive(Debug)]
-pub struct Clients {
+pub(crate) struct Clients {
     /// The listening socket.
     pub listener: Listener,
     /// Its address as it is shown.
@@ -77,7 +56,7 @@ pub struct Clients {
 }
 
 /// Listens for clients on TCP, or on a Unix socket whose path stands behind `unix:`.
-pub fn clients(text: &str) -> Result<Clients, String> {
+pub(crate) fn clients(text: &str) -> Result<Clients, String> {
     try_clients(text).map_err(|error| error.message)
 }
 
@@ -106,7 +85,7 @@ pub(crate) fn try_clients(text: &str) -> Result<Clients, BindError> {
     Ok(Clients { listener: listener.into(), shown, is_local })
 }
 
-fn tcp_for_clients(text: &str) -> Result<(TcpListener, String, bool), BindError> {
+pub(crate) fn tcp_for_clients(text: &str) -> Result<(TcpListener, String, bool), BindError> {
     let (parsed, port, hosts) = client_addrs(text).map_err(|why| format!("listen tcp: {why}"))?;
     let mut refused = BindError::default();
     for addr in hosts {
@@ -133,7 +112,7 @@ fn tcp_for_clients(text: &str) -> Result<(TcpListener, String, bool), BindError>
 }
 
 /// Listens for gossip on TCP and UDP. Port 0 means any port that is free for both.
-pub fn gossip(ip: IpAddr, port: u16) -> Result<Listeners, String> {
+pub(crate) fn gossip(ip: IpAddr, port: u16) -> Result<Listeners, String> {
     let listeners = both(SocketAddr::new(ip, port)).inspect(|listeners| {
         // The listener announces its size to each peer, so it holds in both directions. Without it most paths work as well.
         if !ip.is_loopback() {
@@ -149,7 +128,7 @@ pub fn gossip(ip: IpAddr, port: u16) -> Result<Listeners, String> {
 }
 
 /// Listens for resolvers. Also returns the address as it is shown. `Err` names the setting and the remedy.
-pub fn dns(text: &str) -> Result<(Listeners, String), String> {
+pub(crate) fn dns(text: &str) -> Result<(Listeners, String), String> {
     try_dns(text).map_err(|error| error.message)
 }
 
@@ -325,19 +304,19 @@ mod tests {
             ("192.0.2.1:7373", "listen tcp 192.0.2.1:7373: bind: cannot assign requested address"),
         ];
         for (text, why) in refused {
-            let result = rpc(text).map(|rpc| rpc.shown);
-            assert_eq!(result, Err(format!("Error starting RPC listener: {why}")), "{text}");
+            let result = clients(text).map(|bound| bound.shown);
+            assert_eq!(result, Err(why.to_owned()), "{text}");
         }
-        let local = rpc("127.0.0.1:0").expect("there are free ports");
-        let port = port_of(local.listener.local_addr());
-        assert_eq!((local.shown, local.is_local), (format!("127.0.0.1:{port}"), true));
-        let open = rpc(":0").expect("there are free ports");
-        let port = port_of(open.listener.local_addr());
-        assert_eq!((open.shown, open.is_local), (format!(":{port}"), false));
+        let (local, shown, is_local) = tcp_for_clients("127.0.0.1:0").expect("there are free ports");
+        let port = port_of(local.local_addr());
+        assert_eq!((shown, is_local), (format!("127.0.0.1:{port}"), true));
+        let (open, shown, is_local) = tcp_for_clients(":0").expect("there are free ports");
+        let port = port_of(open.local_addr());
+        assert_eq!((shown, is_local), (format!(":{port}"), false));
         TcpStream::connect(("127.0.0.1", port)).expect("every address includes this one");
         // The listener does not wait, and the connection may take a moment to arrive.
         let accepted = loop {
-            match open.listener.accept() {
+            match open.accept() {
                 Ok((accepted, _)) => break accepted,
                 Err(error) => assert_eq!(error.kind(), io::ErrorKind::WouldBlock),
             }
@@ -345,8 +324,7 @@ mod tests {
         let accepted = SockRef::from(&accepted);
         assert_eq!(accepted.keepalive().ok(), Some(true));
         assert_eq!(accepted.tcp_keepalive_time().ok(), Some(limits::KEEPALIVE.0));
-        let expected =
-            format!("Error starting RPC listener: listen tcp :{port}: bind: address already in use");
-        assert_eq!(rpc(&format!(":{port}")).map(|rpc| rpc.shown), Err(expected));
+        let expected = format!("listen tcp :{port}: bind: address already in use");
+        assert_eq!(clients(&format!(":{port}")).map(|bound| bound.shown), Err(expected));
     }
 }

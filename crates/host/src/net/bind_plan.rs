@@ -25,7 +25,7 @@ const PRIVATE: &str = "private";
 
 /// Addresses and interfaces of an agent, from its settings.
 #[derive(Clone, Debug)]
-pub struct BindPlan {
+pub(crate) struct BindPlan {
     /// Interface of the agent, if the settings name one.
     pub interface: Option<Interface>,
     /// Interface of discovery, if it is another one.
@@ -44,7 +44,7 @@ pub struct BindPlan {
 
 /// Advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Advertised {
+pub(crate) struct Advertised {
     /// The address.
     pub addr: WireAddr,
     /// Advertised port; `None` for the port that the agent listens on.
@@ -114,7 +114,7 @@ impl BindPlan {
 
     /// Finds the advertised address. An agent that `is_without_members` and must not listen on a public address can do
     /// without one. `Err` is the reason.
-    pub fn find_advertised(
+    pub(crate) fn find_advertised(
         &mut self,
         is_without_members: impl FnOnce() -> bool,
     ) -> Result<Advertised, String> {
@@ -168,7 +168,7 @@ impl BindPlan {
     }
 
     /// Interface for discovery: the one that the settings name, or the one that has the bind address.
-    pub fn discovery(&self) -> Option<Interface> {
+    pub(crate) fn discovery(&self) -> Option<Interface> {
         let named = self.mdns_interface.as_ref().or(self.interface.as_ref());
         named.cloned().or_else(|| Interface::having(self.bind.ip))
     }

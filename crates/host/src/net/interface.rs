@@ -15,7 +15,7 @@ use villein_core::text::Text;
 
 /// One address of one interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InterfaceAddr {
+pub(crate) struct InterfaceAddr {
     /// Name of the interface.
     pub name: String,
     /// Whether the interface is up.
@@ -28,14 +28,14 @@ pub struct InterfaceAddr {
 
 impl InterfaceAddr {
     /// Whether its network has no other address: a /32 or a /128.
-    pub fn is_alone(&self) -> bool {
+    pub(crate) fn is_alone(&self) -> bool {
         self.prefix == if self.ip.is_ipv4() { 32 } else { 128 }
     }
 }
 
 /// Interface chosen by the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Interface {
+pub(crate) struct Interface {
     /// Its name.
     pub name: String,
     /// Number that the system gave it.
@@ -46,7 +46,7 @@ pub struct Interface {
 
 /// Reads the addresses of all interfaces; those of one interface and address family are sorted oldest first. The floating
 /// addresses of duties are left out, because they are not this host's own.
-pub fn all() -> Vec<InterfaceAddr> {
+pub(crate) fn all() -> Vec<InterfaceAddr> {
     let Ok(mut netlink) = Netlink::open() else { return Vec::new() };
     let (Ok(addresses), Ok(links)) = (netlink.addresses(), netlink.links()) else { return Vec::new() };
     let links: BTreeMap<_, _> = links.iter().map(|record| (record.link.index, record)).collect();
@@ -84,13 +84,13 @@ pub(crate) fn check(files: &[ConfigFile], flags: &RawConfig) -> Result<(), Strin
 impl Interface {
     /// Finds the interface that a setting names; `None` if the setting is absent. `kind` is the interface's purpose in
     /// messages. `Err` is the message for the operator (agent.md 4.3).
-    pub fn wanted(kind: &str, name: Option<&Text>) -> Result<Option<Interface>, String> {
+    pub(crate) fn wanted(kind: &str, name: Option<&Text>) -> Result<Option<Interface>, String> {
         let found = name.map(|name| Interface::named(name.to_string().trim())).transpose();
         found.map_err(|why| format!("Invalid {kind}: {why}"))
     }
 
     /// Finds the interface with this name; `Err` is the reason.
-    pub fn named(name: &str) -> Result<Interface, String> {
+    pub(crate) fn named(name: &str) -> Result<Interface, String> {
         let absent = || format!("{name}: no such network interface");
         let interface = interface_of(name);
         let index = if_nametoindex(interface).map_err(|_| absent())?;
@@ -104,14 +104,14 @@ impl Interface {
     }
 
     /// Finds the interface that has this address; `None` for a loopback address.
-    pub fn having(ip: IpAddr) -> Option<Interface> {
+    pub(crate) fn having(ip: IpAddr) -> Option<Interface> {
         let addr = all().into_iter().find(|addr| addr.ip == ip && !ip.is_loopback())?;
         Interface::named(&addr.name).ok()
     }
 
     /// Finds the current state of the interface, by its name, or else by one of its addresses that is not link-local.
     /// `None` while the interface does not exist.
-    pub fn now(&self) -> Option<Interface> {
+    pub(crate) fn now(&self) -> Option<Interface> {
         let all = all();
         let has_its_address =
             |addr: &&InterfaceAddr| !is_link_local(addr.ip) && self.addrs.contains(&addr.ip);
@@ -123,7 +123,7 @@ impl Interface {
     /// Chooses the bind address when the operator has named this interface. An unspecified bind address becomes the
     /// first usable address of the interface. Any other bind address stays, and the interface must have it. `Err` is
     /// the complete message. The flag says whether an address was chosen here, which is reported to the operator.
-    pub fn narrow(&self, bind: Bind) -> Result<(Bind, bool), String> {
+    pub(crate) fn narrow(&self, bind: Bind) -> Result<(Bind, bool), String> {
         let name = &self.name;
         if self.addrs.is_empty() {
             return Err(format!("Interface '{name}' has no addresses"));

@@ -16,7 +16,7 @@ use villein_agent::internal::io::CATALOG_PEER;
 use villein_rpc::system::os_words;
 
 /// Mark before the path of a Unix socket.
-pub const UNIX: &str = "unix:";
+pub(crate) const UNIX: &str = "unix:";
 
 /// Group whose users may connect to a Unix socket, if this host has it.
 pub(crate) const GROUP: &str = "villein";

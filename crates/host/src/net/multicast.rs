@@ -30,7 +30,7 @@ pub struct Pair {
 
 /// Result of [`open`].
 #[derive(Debug, Default)]
-pub struct Opened {
+pub(crate) struct Opened {
     /// Sockets for each family that could be opened.
     pub pairs: Vec<Pair>,
     /// Reasons why an expected family finds no peers: a line for each.
@@ -137,12 +137,12 @@ fn own_v4(interface: &Interface) -> io::Result<Ipv4Addr> {
 
 /// Opens the sockets of these families, on this interface or on the system's default, as far as possible. `Err` is the
 /// complete message.
-pub fn open(interface: Option<&Interface>, families: &[Family]) -> Result<Opened, String> {
+pub(crate) fn open(interface: Option<&Interface>, families: &[Family]) -> Result<Opened, String> {
     open_at(GROUP_V4.port(), interface, families)
 }
 
 /// Checks whether [`open`] would fail, using free ports that no other program needs.
-pub fn check(interface: Option<&Interface>, families: &[Family]) -> Result<(), String> {
+pub(crate) fn check(interface: Option<&Interface>, families: &[Family]) -> Result<(), String> {
     open_at(0, interface, families).map(drop)
 }
 

@@ -41,7 +41,7 @@ pub struct Sinks {
 const SYSLOG: [&str; 3] = ["/dev/log", "/var/run/syslog", "/var/run/log"];
 
 /// Checks that a syslog daemon listens. `Err` is the reason, for a message that begins with `Syslog setup failed: `.
-pub fn syslog_available() -> Result<(), String> {
+pub(crate) fn syslog_available() -> Result<(), String> {
     local(&SYSLOG.map(PathBuf::from)).map(drop)
 }
 

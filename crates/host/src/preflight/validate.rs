@@ -16,60 +16,13 @@ use crate::net::listener::{UNIX, check_place};
 use crate::net::{bind_plan, multicast, resolve, sinks};
 use crate::os::machine;
 use std::path::Path;
-use villein_agent::config::{Family, File, RPC_ADDR, kept};
-use villein_agent::internal::config::decoder::Problem;
+use villein_agent::config::{Family, RPC_ADDR, kept};
 use villein_agent::internal::config::diagnostic::{Diagnostic, Severity, key_errors};
 use villein_agent::internal::config::entry::join;
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::values as check;
 use villein_agent::internal::render::template::{self, Template};
 use villein_core::text::Text;
-
-/// Findings about settings.
-#[derive(Debug, Default)]
-pub struct Rehearsal {
-    /// Faults that keep an agent from starting.
-    pub refusals: Vec<Problem>,
-    /// Faults with which an agent starts, but something does not work.
-    pub mistakes: Vec<Problem>,
-    /// Mistakes for which only `validate -strict` fails.
-    pub remarks: Vec<Problem>,
-    /// Oddities that may be intended.
-    pub warnings: Vec<Problem>,
-    /// Findings about other files that the settings name.
-    pub kept: Vec<FileFindings>,
-}
-
-/// Findings about a file of tags or keys.
-#[derive(Debug, Default)]
-pub struct FileFindings {
-    /// Path of the file, as it is shown.
-    pub path: String,
-    /// Faults that keep an agent from starting.
-    pub mistakes: Vec<Problem>,
-    /// Oddities that may be intended.
-    pub warnings: Vec<Problem>,
-}
-
-/// Checks the settings of an agent. `is_here` says that the agent is to run on this machine, which is then checked too.
-pub fn rehearse(file: &File, is_here: bool) -> Rehearsal {
-    let select = |all: &[Diagnostic], severities: &[Severity]| -> Vec<Problem> {
-        all.iter().filter(|found| severities.contains(&found.severity)).cloned().map(Problem::from).collect()
-    };
-    let Diagnostics { settings, state_files } = diagnose(&file.into(), is_here);
-    let of_file = |(path, found): (String, Vec<Diagnostic>)| FileFindings {
-        path,
-        mistakes: select(&found, &[Severity::Fatal, Severity::Error]),
-        warnings: select(&found, &[Severity::Info]),
-    };
-    Rehearsal {
-        refusals: select(&settings, &[Severity::Fatal]),
-        mistakes: select(&settings, &[Severity::Error]),
-        remarks: select(&settings, &[Severity::Warning]),
-        warnings: select(&settings, &[Severity::Info]),
-        kept: state_files.into_iter().map(of_file).collect(),
-    }
-}
 
 /// Everything that is wrong with the settings of an agent.
 #[derive(Debug, Default)]

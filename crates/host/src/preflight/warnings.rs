@@ -8,8 +8,6 @@ use crate::net::address::HostPort;
 use crate::net::listener::UNIX;
 use std::net::IpAddr;
 use std::path::Path;
-use villein_agent::config::File;
-use villein_agent::internal::config::decoder::Problem;
 use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
 use villein_agent::internal::config::raw::{RawConfig, Record, Slot};
 use villein_agent::internal::text::secrets::hide_key_as_path;
@@ -107,11 +105,6 @@ fn store_without_encryption(file: &RawConfig) -> Option<Diagnostic> {
 
 /// Warning about a configuration file with these settings that holds a key or a token, and that every user of this host
 /// may read.
-pub fn exposed(path: &Path, file: &File) -> Option<Problem> {
-    exposed_secret(path, &file.into()).map(Problem::from)
-}
-
-/// The same for settings with all keys.
 pub fn exposed_secret(path: &Path, file: &RawConfig) -> Option<Diagnostic> {
     let is_secret = |slot: &Slot<'_>| match slot {
         Slot::Secret(Some(secret)) => !secret.is_empty(),

@@ -32,9 +32,6 @@ const ROUTE_GROUPS: i32 = libc::RTMGRP_IPV4_ROUTE
     | libc::RTMGRP_IPV4_RULE
     | (1 << (libc::RTNLGRP_IPV6_RULE - 1));
 
-#[doc(hidden)] // Its name in release 0.2.0.
-pub use self::Announced as Told;
-
 /// Advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Announced {

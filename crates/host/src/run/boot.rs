@@ -21,11 +21,11 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, SocketAddrV6, UdpSocket};
 use villein_agent::Agent;
-use villein_agent::config::{Config, RecordedConfig};
-use villein_agent::internal::agent::{copied_files, new_extended};
+use villein_agent::config::Settings;
+use villein_agent::internal::agent::copied_files;
 use villein_agent::internal::config::setup::Setup;
 use villein_agent::io::Socket;
-use villein_agent::recording::Header;
+use villein_agent::recording::{Header, RecordedConfig};
 use villein_core::internal::Snapshot as SnapshotContents;
 use villein_rpc::system::os_words;
 
@@ -51,7 +51,7 @@ pub struct Kept {
     pub events: Option<events_file::Known>,
     /// Other receivers of metrics and log lines.
     pub sinks: Sinks,
-    /// Recording of all inputs of the agent, and the recipe of its configuration.
+    /// Recording of all inputs of the agent, and its configuration.
     pub recording: Option<(Recording, RecordedConfig)>,
 }
 
@@ -91,15 +91,13 @@ impl Route {
 impl Boot {
     /// Makes an agent that prints to `out` and starts from its snapshot.
     pub fn new(
-        config: Config,
+        settings: Settings,
         sockets: Sockets,
         kept: Kept,
         out: impl Write + Send + 'static,
     ) -> io::Result<Boot> {
-        let restored = SnapshotContents::parse(&kept.known, config.node.rejoin_after_leave);
-        Boot::restored(Setup::from_config(config), sockets, (kept, restored), |inbox| {
-            Console::new(out, inbox)
-        })
+        let restored = SnapshotContents::parse(&kept.known, settings.node.rejoin_after_leave);
+        Boot::restored(settings.into(), sockets, (kept, restored), |inbox| Console::new(out, inbox))
     }
 
     /// The same with a snapshot that is parsed already.
@@ -114,15 +112,15 @@ impl Boot {
         let mut clock = Clock::new();
         let (seed, start) = (seed()?, clock.read());
         let (sender, inbox) = inbox();
-        let console = console(sender.clone())?.with_format(setup.log_format());
+        let console = console(sender.clone())?.with_format(setup.settings.log_format);
         let mut outlets = Writers::new(kept.snapshot, kept.sinks, sender.clone())?;
-        outlets.flags = setup.sources().flags.clone().into();
-        if let Some((recording, recipe)) = kept.recording {
+        outlets.flags = setup.sources.flags.clone().into();
+        if let Some((recording, config)) = kept.recording {
             let (build, snapshot) = (recorder::build()?, &kept.known[..]);
-            let header = Header { build, recipe, seed, snapshot, clock: start };
+            let header = Header { build, config, seed, snapshot, clock: start };
             outlets.start_recording(recording, &header)?;
         }
-        let (agent, mut events) = (new_extended(setup, seed, restored, start.now), kept.events);
+        let (agent, mut events) = (Agent::new(setup, seed, restored, start.now), kept.events);
         discard_copied_state(&agent, events.as_mut());
         events.map_or(Ok(()), |events| outlets.keep_events(events))?;
         let mut driver = Driver::new(agent, clock, (sender.clone(), inbox), console, outlets);

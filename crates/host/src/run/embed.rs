@@ -23,9 +23,9 @@ use crate::run::start::snapshot;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use villein_agent::Agent;
 use villein_agent::config::HostFacts;
 use villein_agent::config::kept::kept_keys;
-use villein_agent::internal::agent::new_extended;
 use villein_agent::internal::config::setup::{RawSources, Setup};
 use villein_agent::internal::config::values;
 use villein_agent::io::{ProcessEnv, Socket};
@@ -90,10 +90,10 @@ pub fn embed(
     let sockets = Sockets { udp: vec![(Socket::Gossip, gossip.udp)], tcp, memberships: Vec::new() };
 
     let (clock, (sender, inbox)) = (Clock::new(), inbox());
-    let console = Console::unmonitored(log.clone())?.with_format(setup.log_format());
+    let console = Console::unmonitored(log.clone())?.with_format(setup.settings.log_format);
     let mut writers = Writers::new(snapshot, Sinks::default(), sender.clone())?;
     writers.errors = Some(Console::unmonitored(log)?);
-    let agent = new_extended(setup, seed()?, restored, clock.now());
+    let agent = Agent::new(setup, seed()?, restored, clock.now());
     discard_copied_state(&agent, None);
     let children = Children::without_reaping(sender.clone());
     let mut driver =

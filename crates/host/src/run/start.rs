@@ -21,8 +21,6 @@ use crate::preflight::plan::{
     CheckedSettings, FAILED, Prepared, SETUP_FAILED, check_events, check_settings, check_snapshot,
     events_file, prepare,
 };
-pub use crate::preflight::validate::{FileFindings, Rehearsal, rehearse};
-pub use crate::preflight::warnings::exposed;
 use crate::preflight::{lints, warnings};
 use crate::run::address_watch::{self, Announced};
 use crate::run::boot::{self, Boot};
@@ -39,6 +37,7 @@ use villein_agent::internal::config::setup::{RawSources, Setup};
 use villein_agent::internal::config::values as check;
 use villein_agent::internal::text::escape;
 use villein_agent::io::ConfigFile;
+use villein_agent::recording::RecordedConfig;
 use villein_core::crypto::Keyring;
 use villein_core::internal::Snapshot as SnapshotContents;
 use villein_core::note::Level;
@@ -66,7 +65,7 @@ pub struct Console {
 impl Console {
     /// Makes a console for an agent with these flags.
     pub fn of(flags: &File) -> Console {
-        Console { format: check::log_format_of_start(&[], &flags.into()) }
+        Console { format: check::log_format_of_start(&[], flags) }
     }
 
     /// Prints a line about the start. A failure to print is ignored: then no program reads the output. With a log in
@@ -99,43 +98,26 @@ impl Console {
 /// # Ok::<(), String>(())
 /// ```
 pub fn start<L>(
-    sources: Sources,
+    mut sources: Sources,
     console: &mut Console,
     choose: impl FnOnce(Runtime) -> Chosen<L>,
 ) -> Result<(L, Boot), String> {
-    let sources =
-        RawSources { flags: (&sources.flags).into(), paths: sources.paths, ..RawSources::default() };
-    extended::start_agent(sources, console, choose)
-}
-
-/// This module is released, so what only the CLI needs is exported from `internal`.
-pub(crate) mod extended {
-    use super::{Boot, Chosen, Console, RawSources, Runtime, SETUP_FAILED, read, start_with};
-
-    /// Does what [`start`](super::start) does, with sources that have all keys.
-    pub fn start_agent<L>(
-        mut sources: RawSources,
-        console: &mut Console,
-        choose: impl FnOnce(Runtime) -> Chosen<L>,
-    ) -> Result<(L, Boot), String> {
-        let inherited = super::Inherited::take();
-        super::restart::reap_inherited();
-        let (warnings, lints) = read(&mut sources, console)?;
-        let enrolled =
-            super::enrollment::complete(&sources.merged).map_err(|why| format!("{SETUP_FAILED}: {why}"))?;
-        let file = enrolled.settings(&sources.merged);
-        sources.enrollment = enrolled.enrollment;
-        let warnings = [warnings, enrolled.warnings, lints.clone()].concat();
-        match start_with(sources, &file, warnings, inherited, console, choose) {
-            Ok((event_loop, mut boot)) => {
-                super::fd_store::store(&boot.sockets);
-                boot.driver.add_warnings(lints);
-                Ok((event_loop, boot))
-            }
-            Err(why) if lints.is_empty() => Err(why),
-            // One of them may have the place and the remedy.
-            Err(why) => Err(format!("{why}\n\n{}", lints.join("\n"))),
+    let inherited = Inherited::take();
+    restart::reap_inherited();
+    let (warnings, lints) = read(&mut sources, console)?;
+    let enrolled = enrollment::complete(&sources.merged).map_err(|why| format!("{SETUP_FAILED}: {why}"))?;
+    let file = enrolled.settings(&sources.merged);
+    sources.enrollment = enrolled.enrollment;
+    let warnings = [warnings, enrolled.warnings, lints.clone()].concat();
+    match start_with(sources, &file, warnings, inherited, console, choose) {
+        Ok((event_loop, mut boot)) => {
+            fd_store::store(&boot.sockets);
+            boot.driver.add_warnings(lints);
+            Ok((event_loop, boot))
         }
+        Err(why) if lints.is_empty() => Err(why),
+        // One of them may have the place and the remedy.
+        Err(why) => Err(format!("{why}\n\n{}", lints.join("\n"))),
     }
 }
 
@@ -199,7 +181,8 @@ fn start_with<L>(
         start_lines: lines.into_iter().chain(answers).chain(recorded).chain(warnings).collect(),
     };
     let machine_id = Some(machine::fingerprint());
-    let recording = recording.map(|(file, _)| (file, sources.record(found.clone(), machine_id)));
+    let recording =
+        recording.map(|(file, _)| (file, RecordedConfig::new(&sources, found.clone(), machine_id)));
     let kept = boot::Kept { known, snapshot, events, sinks, recording };
     let setup = Setup::new(sources, found, machine_id).map_err(creating)?;
     let (port, (sockets, extra)) = (opened.gossip.port, opened.sockets());

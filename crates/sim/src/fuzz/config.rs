@@ -1,9 +1,9 @@
 //! Configuration files, the files of keys, tags and join tokens, and the texts that configure event handlers.
 
-use super::isolated::{self, IsolatedAgent, machine};
+use super::isolated::{self, IsolatedAgent};
 use super::twins;
+use villein_agent::config::File;
 use villein_agent::config::kept::{kept_keys, kept_tags};
-use villein_agent::config::{Config, File, Sources, settings};
 use villein_agent::internal::api::translate;
 use villein_agent::internal::config::decoder::{DecodeError, Problem, decode};
 use villein_agent::internal::config::enrollment::Enrollment;
@@ -11,7 +11,8 @@ use villein_agent::internal::config::entry::handler::{EventFilter, Handler, Hand
 use villein_agent::internal::config::lint;
 use villein_agent::internal::config::lint::command::{Line, quoted};
 use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::values::{conflicts, keyring_text, problems};
+use villein_agent::internal::config::setup::Setup;
+use villein_agent::internal::config::values::{self, conflicts, keyring_text, problems};
 use villein_agent::internal::io::{Aliases, Input};
 use villein_agent::internal::model::floating::{Address, Route};
 use villein_agent::internal::model::join_token::JoinToken;
@@ -65,7 +66,7 @@ pub fn config(bytes: &[u8]) {
     check_encodings(bytes);
     check_comments(bytes);
     check_kept(bytes, check);
-    check_agent(bytes, &File::from(&merged));
+    check_agent(bytes, &merged);
 }
 
 /// A floating address or route that is accepted has a text that parses to the same value.
@@ -140,12 +141,15 @@ fn check_kept(bytes: &[u8], check: impl Fn(&Problem)) {
 
 /// Starts an agent with these settings, and lets a running agent reload them.
 fn check_agent(bytes: &[u8], file: &File) {
-    if let (Ok(node), Ok(handlers)) = (settings::node(file, twins::settings(0)), settings::handlers(file)) {
-        let mut agent = IsolatedAgent::new(Config { handlers, ..settings::agent(file, node, machine()) });
-        agent.pass(Duration::from_secs(3));
+    if let Ok(settings) =
+        values::node(file, twins::settings(0)).and_then(|node| isolated::configured(node, file))
+    {
+        IsolatedAgent::new(settings).pass(Duration::from_secs(3));
     }
-    let sources = Sources { paths: vec!["f".into()], ..Sources::default() };
-    let mut agent = IsolatedAgent::new(Config { sources, ..isolated::config(twins::settings(0)) });
+
+    let mut setup = Setup::from(isolated::config(twins::settings(0)));
+    setup.sources.paths = vec!["f".into()];
+    let mut agent = IsolatedAgent::new(setup);
     agent.files = vec![ConfigFile { path: "f".to_owned(), bytes: bytes.to_vec() }];
     agent.give(Input::Signal(Signal::Hangup));
     agent.pass(Duration::from_secs(1));
@@ -174,6 +178,7 @@ pub fn handlers(bytes: &[u8]) {
         timeout: Some(timeout.into()),
         queue: Some(queue as i64),
         concurrency: Some(concurrency as i64),
+        again: false,
     };
     assert_eq!(Handler::from_spec(&fields), Ok(handler));
 }

@@ -7,12 +7,13 @@ use super::isolated::{self, IsolatedAgent};
 use super::{SEPARATOR, catalog, pieces, twins};
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
-use villein_agent::config::Config;
+use villein_agent::config::File;
 use villein_agent::internal::io::Input;
 use villein_agent::internal::model::service::endpoint::Endpoint;
 use villein_agent::io::{Conn, ConnEvent, FileContents};
 use villein_core::config::Config as NodeConfig;
 use villein_core::member::WireAddr;
+use villein_core::note::Level;
 use villein_core::time::Duration;
 use villein_sorted::internal::SortedMap;
 
@@ -71,9 +72,11 @@ impl Site {
         // An agent on loopback would accept local addresses.
         let node =
             NodeConfig { addr: WireAddr::from_ip(Ipv4Addr::new(10, 0, 0, 1).into()), ..twins::settings(0) };
-        let config = Config { handlers: Vec::new(), ..isolated::config(node) };
-        let agent =
-            IsolatedAgent::configured(config, r#"{"docker": true, "snapshot_path": "/snapshot"}"#, stored);
+        let file =
+            File { docker: Some("true".into()), snapshot_path: Some("/snapshot".into()), ..File::default() };
+        let mut settings = isolated::configured(node, &file).expect("the file is valid");
+        settings.dynamic.log_level = Level::Trace;
+        let agent = IsolatedAgent::with_files(settings, stored);
         Site { agent, stream: None }
     }
 

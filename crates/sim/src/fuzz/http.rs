@@ -5,6 +5,7 @@
 use super::isolated::{self, IsolatedAgent};
 use super::{SEPARATOR, pieces, twins};
 use std::net::{Ipv4Addr, SocketAddr};
+use villein_agent::config::Settings;
 use villein_agent::internal::api::CONSUL_CONN;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Conn, ConnEvent};
@@ -37,12 +38,8 @@ pub fn http(bytes: &[u8]) {
 
 fn run(bytes: &[u8]) -> IsolatedAgent {
     // With a damaged voter file the agent waits for its store, so it parses requests for keys.
-    let config = isolated::config(twins::settings(1));
-    let mut agent = IsolatedAgent::configured(
-        config,
-        r#"{"snapshot_path": "/s"}"#,
-        SortedMap::from([("/s.voter".to_owned(), vec![0])]),
-    );
+    let settings = Settings { snapshot_path: Some("/s".into()), ..isolated::config(twins::settings(1)) };
+    let mut agent = IsolatedAgent::with_files(settings, SortedMap::from([("/s.voter".to_owned(), vec![0])]));
     for conn in &CONNECTIONS[1..] {
         accept(&mut agent, *conn);
     }

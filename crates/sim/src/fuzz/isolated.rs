@@ -8,13 +8,11 @@ use super::Progress;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use villein_agent::Agent;
-use villein_agent::config::{Config, Machine};
-use villein_agent::internal::agent::{begin, lists, new_extended};
+use villein_agent::config::{File, HostFacts, Machine, Settings};
+use villein_agent::internal::agent::lists;
 use villein_agent::internal::config::entry::handler::Handler;
-use villein_agent::internal::config::merge::merge;
-use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::setup::Setup;
-use villein_agent::internal::io::{Action, Input, SyncTarget, all_actions};
+use villein_agent::internal::io::{Action, Input, SyncTarget};
 use villein_agent::io::{
     ChildId, ChildStatus, Clock, ConfigFile, Conn, ConnEvent, ConnOp, FileContents, FileId, FileOp, KeepOp,
     Outbox, Probe, ResolveId, SaveId, Socket,
@@ -29,7 +27,8 @@ use villein_sorted::internal::{SortedMap, SortedSet};
 
 pub(super) struct IsolatedAgent {
     agent: Agent,
-    config: Config,
+    /// Its gossip address.
+    addr: SocketAddr,
     now: Instant,
     progress: Progress,
     out: Outbox,
@@ -56,7 +55,7 @@ pub(super) struct IsolatedAgent {
     pub(super) spawned: usize,
     /// Requests to Unix sockets that are still open, by their numbers.
     pub(super) unix_requests: SortedMap<u64, String>,
-    /// The files of a [configured](IsolatedAgent::configured) agent, by path.
+    /// The files of an agent that [has some](IsolatedAgent::with_files), by path.
     pub(super) stored: Option<SortedMap<String, Vec<u8>>>,
 }
 
@@ -76,40 +75,43 @@ enum Answer {
 }
 
 /// Configuration of an agent with this node. It runs a script for every event and logs everything.
-pub(super) fn config(node: NodeConfig) -> Config {
+pub(super) fn config(node: NodeConfig) -> Settings {
     let handlers = vec![Handler::parse(b"*=x.sh").expect("this is a handler")];
-    Config { handlers, log_level: Level::Trace, ..Config::new(node, machine()) }
+    let mut settings = Settings::new(node, machine());
+    settings.dynamic.handlers = handlers;
+    settings.dynamic.log_level = Level::Trace;
+    settings
+}
+
+/// Settings of an agent with this node and this file. `Err` is the message for the operator.
+pub(super) fn configured(node: NodeConfig, file: &File) -> Result<Settings, String> {
+    let facts = HostFacts::new((node.addr.ip(), node.port).into(), machine());
+    Ok(Settings { node, ..Settings::parse(file, facts)? })
 }
 
 /// Typical machine for an agent.
-pub(super) fn machine() -> Machine {
+fn machine() -> Machine {
     Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 1, pid: 1 }
 }
 
 impl IsolatedAgent {
     /// Starts an agent whose files and probes get no answers.
-    pub(super) fn new(config: Config) -> IsolatedAgent {
-        IsolatedAgent::start(Setup::from_config(config.clone()), config, None)
+    pub(super) fn new(setup: impl Into<Setup>) -> IsolatedAgent {
+        IsolatedAgent::start(setup.into(), None)
     }
 
-    /// Starts an agent that has this configuration file, and finds the `stored` files.
-    pub(super) fn configured(
-        config: Config,
-        json: &str,
-        stored: SortedMap<String, Vec<u8>>,
-    ) -> IsolatedAgent {
-        let file = ConfigFile { path: "agent.json".to_owned(), bytes: json.into() };
-        let merged = merge(&[file], &RawConfig::default()).expect("it is valid").file;
-        let setup = Setup::from_config_and(config.clone(), &merged).expect("it is valid");
-        IsolatedAgent::start(setup, config, Some(stored))
+    /// Starts an agent that finds the `stored` files.
+    pub(super) fn with_files(settings: Settings, stored: SortedMap<String, Vec<u8>>) -> IsolatedAgent {
+        IsolatedAgent::start(settings.into(), Some(stored))
     }
 
     /// Builds and starts an agent as the binary does.
-    fn start(setup: Setup, config: Config, stored: Option<SortedMap<String, Vec<u8>>>) -> IsolatedAgent {
-        let agent = new_extended(setup, [7; 32], Snapshot::default(), Instant::ORIGIN);
+    fn start(setup: Setup, stored: Option<SortedMap<String, Vec<u8>>>) -> IsolatedAgent {
+        let addr = setup.settings.advertised();
+        let agent = Agent::new(setup, [7; 32], Snapshot::default(), Instant::ORIGIN);
         let mut agent = IsolatedAgent {
             agent,
-            config,
+            addr,
             now: Instant::ORIGIN,
             progress: Progress::default(),
             out: Outbox::new(),
@@ -127,7 +129,6 @@ impl IsolatedAgent {
             unix_requests: SortedMap::new(),
             stored,
         };
-        agent.give(Input::Enable);
         agent.give(Input::Started);
         agent
     }
@@ -145,7 +146,7 @@ impl IsolatedAgent {
             let files = std::mem::take(&mut self.files);
             match answer {
                 Answer::Datagram(bytes) => {
-                    let from = self.config.advertised();
+                    let from = self.addr;
                     self.give_one(Input::Datagram { socket: Socket::Gossip, from, bytes: &bytes });
                 }
                 Answer::Unresolved(id) => {
@@ -195,10 +196,10 @@ impl IsolatedAgent {
         let clock = Clock { now: self.now, unix_seconds: 1_700_000_000, offset_seconds: 0 };
         let mut out = std::mem::take(&mut self.out);
         let before = self.places();
-        begin(&mut self.agent, clock, input, &mut out);
+        self.agent.begin(clock, input, &mut out);
         self.agent.finish(&mut out);
         self.may_probe = [before, self.places()].concat();
-        for action in all_actions(&out) {
+        for action in out.actions() {
             assert_eq!(self.exit, None, "nothing follows an exit: {action:?}");
             self.perform(&action);
         }
@@ -208,14 +209,13 @@ impl IsolatedAgent {
 
     /// Addresses and ports of the announced instances.
     fn places(&self) -> Vec<SocketAddr> {
-        let own = self.config.advertised().ip();
+        let own = self.addr.ip();
         self.announced().iter().map(|one| SocketAddr::new(one.address.unwrap_or(own), one.port)).collect()
     }
 
     fn check_probe(&self, to: SocketAddr) {
-        let is_here = to.ip() == self.config.advertised().ip()
-            || to.ip().to_canonical().is_loopback()
-            || to.ip().is_unspecified();
+        let is_here =
+            to.ip() == self.addr.ip() || to.ip().to_canonical().is_loopback() || to.ip().is_unspecified();
         assert!(
             is_here || self.may_probe.iter().any(|place| place.ip() == to.ip()),
             "a probe of {to}, with instances at {:?}",
@@ -244,15 +244,13 @@ impl IsolatedAgent {
                 *file = [&file[..], &tail.bytes.0].concat();
                 Some(Answer::File(id, None))
             }
-            Action::Probe { id, probe } => {
-                if let Probe::Connect { host, port, request, .. } = probe {
-                    self.check_probe(SocketAddr::new(
-                        host.parse().expect("a name needs a probe that avoids link-local addresses"),
-                        *port,
-                    ));
-                    if !request.is_empty() {
-                        check_request(request);
-                    }
+            Action::Probe { id, probe: Probe::Connect { host, port, request, .. } } => {
+                self.check_probe(SocketAddr::new(
+                    host.parse().expect("a name needs a probe that avoids link-local addresses"),
+                    *port,
+                ));
+                if !request.is_empty() {
+                    check_request(request);
                 }
                 Some(Answer::Probed(id))
             }
@@ -297,7 +295,7 @@ impl IsolatedAgent {
             }
             Action::Send { socket, to, bytes } => {
                 assert!((1..=limits::DATAGRAM).contains(&bytes.len()), "{} bytes", bytes.len());
-                let is_own = socket == Socket::Gossip && to == self.config.advertised();
+                let is_own = socket == Socket::Gossip && to == self.addr;
                 is_own.then(|| Answer::Datagram(bytes.to_vec()))
             }
             Action::Conn { conn, op: ConnOp::Connect { .. } } => Some(Answer::Refused(conn)),

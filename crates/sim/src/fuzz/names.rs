@@ -5,8 +5,9 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::{pieces, twins};
-use villein_agent::config::Config;
+use villein_agent::config::Settings;
 use villein_agent::internal::io::Input;
+use villein_agent::internal::model::domain::Domain;
 use villein_agent::io::{Conn, ConnEvent, Socket};
 use villein_core::config::Config as NodeConfig;
 use villein_core::time::Duration;
@@ -28,7 +29,7 @@ pub fn names(bytes: &[u8]) {
     let tags = [("role", "web"), ("service", "web"), ("port", "80")]
         .map(|(name, value)| (name.into(), value.into()));
     let node = NodeConfig { name: "a".into(), tags: tags.into(), ..node };
-    let config = Config { dns_domain: Some("cluster.internal".to_owned()), ..isolated::config(node) };
+    let config = Settings { dns_zone: Domain::parse("cluster.internal").ok(), ..isolated::config(node) };
     let mut agent = IsolatedAgent::new(config);
     let (from, conn) = (twins::addr(9), Conn::Dns(1));
     agent.give(Input::Conn { conn, event: ConnEvent::Accepted { from } });

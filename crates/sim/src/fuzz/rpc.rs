@@ -70,7 +70,7 @@ fn requests(bytes: &[u8], length: usize) -> (Vec<(RequestHeader, Request)>, Opti
 
 /// Starts an agent with a client that subscribes to everything.
 fn agent() -> IsolatedAgent {
-    let mut agent = IsolatedAgent::configured(isolated::config(twins::settings(2)), "{}", SortedMap::new());
+    let mut agent = IsolatedAgent::with_files(isolated::config(twins::settings(2)), SortedMap::new());
     for client in [HONEST, STRANGE] {
         let from = twins::addr(client as u8);
         let event = ConnEvent::Client { from, caller: Caller::Owner };

@@ -6,7 +6,8 @@ use std::fs;
 use std::io;
 use std::path::Path;
 use villein_agent::config::File;
-use villein_agent::config::decode::decode;
+use villein_agent::internal::config::decoder::decode;
+use villein_agent::internal::config::raw::Record;
 use villein_core::lease::{self, Ask, Letter, Request};
 use villein_core::member::Versions;
 use villein_core::rng::Rng;
@@ -195,7 +196,7 @@ fn of_keys() -> Vec<Seed> {
         };
         VALUES.iter().map(|value| file(&value)).find(|file| decode(file.as_bytes()).is_ok())
     };
-    let files: Vec<String> = File::keys().into_iter().filter_map(entry).collect();
+    let files: Vec<String> = File::KEYS.iter().map(|setting| setting.key).filter_map(entry).collect();
     let all = files.iter().map(|file| &file[1..file.len() - 1]).collect::<Vec<_>>().join(",\n");
     files.into_iter().chain([format!("{{{all}}}")]).map(|file| ("config", file.into())).collect()
 }

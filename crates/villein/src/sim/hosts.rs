@@ -19,12 +19,11 @@ use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 use villein_agent::Agent;
 use villein_agent::config::{HostFacts, Machine};
-use villein_agent::internal::agent::new_extended;
 use villein_agent::internal::config::raw::RawConfig;
 use villein_agent::internal::config::setup::Setup;
 use villein_agent::internal::config::values;
 use villein_agent::internal::io::{Action, Input};
-use villein_agent::io::{Caller, ChildStatus, Conn, ConnEvent, ConnOp, Probe, ProcessEnv};
+use villein_agent::io::{Caller, ChildStatus, Conn, ConnEvent, ConnOp, ProcessEnv};
 use villein_core::internal::Snapshot;
 use villein_core::time::Instant;
 use villein_sim::internal::agents::world::{Environment, Message, World};
@@ -149,12 +148,7 @@ impl Environment for Hosts {
                     host.parse().map(|ip| vec![SocketAddr::new(ip, port)].into()).map_err(|_| "no such host");
                 world.post(id, Duration::ZERO, Input::Resolved { id: lookup, result: found });
             }
-            Action::Probe { id: child, probe } => {
-                let output =
-                    if matches!(probe, Probe::Listeners { .. }) { "0.0.0.0\n" } else { "HTTP/1.1 200 OK" };
-                world.post(id, Duration::ZERO, Message::Exited(child, ChildStatus::Exited(0), output.into()));
-            }
-            Action::ProbeUrl { id: child, .. } => {
+            Action::Probe { id: child, .. } | Action::ProbeUrl { id: child, .. } => {
                 world.post(
                     id,
                     Duration::ZERO,
@@ -252,7 +246,7 @@ fn agent(builder: &Builder, index: usize, (snapshot, seed): (&[u8], [u8; 32]), n
         Setup::new(sources, facts, None)
     };
     let setup = setup().unwrap_or_else(|why: String| panic!("{}", Error::InvalidConfig(why)));
-    new_extended(setup, seed, Snapshot::parse(snapshot, true), now)
+    Agent::new(setup, seed, Snapshot::parse(snapshot, true), now)
 }
 
 /// Starts the agent and the program of a host that has no process. If it is off, it boots first.
@@ -275,7 +269,6 @@ pub(super) fn boot(world: &mut World<Hosts>, id: HostId) {
     (host.has_power, host.runs, host.paused_until) = (true, host.runs + 1, Instant::ORIGIN);
     let boot = host.boots.to_string();
     world.replace_agent(id, agent);
-    world.give(id, Input::Enable);
     world.give(id, Input::Surroundings(ProcessEnv { boot, ..ProcessEnv::default() }));
     world.give(id, Input::Started);
     world.give(id, Input::Boottime { ahead: Duration::ZERO });

@@ -274,19 +274,21 @@ fn full_names(settings: &Settings) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Config, FileSpec, Machine};
-    use villein_core::config::Config as NodeConfig;
-    use villein_core::member::WireAddr;
+    use crate::config::File;
+    use crate::config::raw::RawFile;
+    use crate::cx::testing::configured;
 
     fn config(auth: &str, read: &str) -> Settings {
-        let addr = WireAddr::from_ip([127, 0, 0, 1].into());
-        let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
-        let mut config = Config::new(NodeConfig::new("web1".into(), addr, 7946), machine);
-        (config.rpc_auth, config.http_read_token) = (auth.into(), read.into());
-        config.http_hosts = vec!["status.example.com".to_owned()];
         let (path, format) = (Some("/etc/hosts".into()), Some("hosts".into()));
-        config.files = vec![FileSpec { path, format, domain: Some("lan".into()), ..FileSpec::default() }];
-        Settings::new(config)
+        let mut settings = configured(File {
+            rpc_auth: Some(auth.into()),
+            http_read_token: Some(read.into()),
+            http_hosts: vec!["status.example.com".into()],
+            files: vec![RawFile { path, format, domain: Some("lan".into()), ..RawFile::default() }],
+            ..File::default()
+        });
+        settings.node.name = "web1".into();
+        settings
     }
 
     fn status(peer: &str, need: Need, tokens: (&str, &str), headers: &str) -> u16 {

@@ -160,18 +160,6 @@ impl Method {
         }
     }
 
-    /// For the released interface, whose probes have neither TLS nor gRPC.
-    pub(crate) fn without_tls(self) -> Result<Method, String> {
-        match self {
-            Method::Http(Url { is_tls: true, .. }, _) => {
-                Err("does not support https: write http://…, tcp://…, or a command such as \"curl -fsS URL\""
-                    .to_owned())
-            }
-            Method::Grpc(_) => Err("does not support grpc: write tcp://…, or a command".to_owned()),
-            method => Ok(method),
-        }
-    }
-
     /// Whether the agent has anything to run.
     pub(crate) fn runs(&self) -> bool {
         !matches!(self, Method::Nothing | Method::Reported(_))
@@ -307,7 +295,7 @@ impl CheckTarget {
 
 /// A check, with defaults for what was not given.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct CheckRule {
+pub struct CheckRule {
     pub(crate) target: CheckTarget,
     /// Its own name, or the label of its instance.
     pub(crate) name: String,

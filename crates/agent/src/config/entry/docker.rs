@@ -8,7 +8,7 @@ const SOCKET: &str = "/var/run/docker.sock";
 
 /// How containers are announced.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DockerRule {
+pub struct DockerRule {
     /// Each is a path, or `tcp://HOST:PORT`. There is at least one.
     pub(crate) sockets: Vec<String>,
     /// Whether labels count that a container has from its image.

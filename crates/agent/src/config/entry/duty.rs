@@ -29,7 +29,7 @@ const WORK: [&str; 9] = ["name", "run", "start", "stop", "fence", "at_most", "ad
 
 /// A duty that this host offers, with defaults applied. The fields are the keys of [`RawDuty`].
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct DutyRule {
+pub struct DutyRule {
     pub(crate) name: Text,
     /// Identifies this configuration of the duty, also to a guard that an earlier agent started.
     pub(crate) fingerprint: u64,

@@ -4,7 +4,6 @@ use super::Entry;
 use super::check::{Method, Url};
 use crate::config::diagnostic::Diagnostic;
 use crate::config::raw::RawFile;
-use crate::config::raw::Record;
 use crate::io::ownership::Ownership;
 use crate::model::filter::Filter;
 use crate::render::hosts::is_host_name;
@@ -67,9 +66,6 @@ pub(crate) enum RevisionSource {
     Url(Url),
     Command(Text),
 }
-
-/// An error in an entry, with its key.
-pub type Fault = (&'static str, String);
 
 impl FileRule {
     /// Whether both were parsed from equal entries.
@@ -281,12 +277,8 @@ fn of_key(key: &Text, spec: &RawFile) -> Result<Source, Diagnostic> {
     }
 }
 
-/// The format with this name.
-pub fn form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Form, Fault> {
-    parse_form(name, port, domain).map_err(to_fault)
-}
-
-fn parse_form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Form, Diagnostic> {
+/// The built-in format with this name.
+pub fn parse_form(name: &str, port: Option<i64>, domain: Option<&Text>) -> Result<Form, Diagnostic> {
     match name {
         "hosts" => {
             let domain = domain.map(|domain| domain.to_string().trim_matches('.').to_lowercase());
@@ -378,12 +370,6 @@ impl Entry for RawFile {
     }
 }
 
-/// Converts an error to its released form.
-pub(crate) fn to_fault(error: Diagnostic) -> Fault {
-    let setting = RawFile::KEYS.iter().find(|setting| setting.key == error.key);
-    (setting.map_or("", |setting| setting.key), error.reason)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -444,7 +430,7 @@ mod tests {
             (RawFile { status: Some("aliv".into()), ..hosts() }, "status", "matches no status"),
             (RawFile { settle_ns: Some(-1), ..hosts() }, "settle", "negative"),
         ] {
-            let (found, why) = FileRule::new(&(&spec).into()).expect_err(told);
+            let Diagnostic { key: found, reason: why, .. } = parse(&spec).expect_err(told);
             assert_eq!(found, key, "{why}");
             assert!(why.contains(told), "{why}");
         }

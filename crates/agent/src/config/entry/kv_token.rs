@@ -6,7 +6,7 @@ use crate::config::raw::RawKvToken;
 use villein_core::text::{Secret, Text};
 
 #[derive(Clone, Debug)]
-pub(crate) struct KvToken {
+pub struct KvToken {
     /// Empty for the clients on loopback.
     pub(crate) token: Secret,
     pub(crate) prefix: Text,

@@ -18,7 +18,7 @@ use villein_sorted::internal::SortedSet;
 
 /// An instance on this host, with its health checks.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct ServiceRule {
+pub struct ServiceRule {
     /// Its `state` means nothing here.
     pub(crate) endpoint: Endpoint,
     /// At least one. It is healthy while all pass.

@@ -16,7 +16,7 @@ const CHECK_TIME: i64 = 5_000_000_000;
 const NO_URL: &str = "must be a URL with the address and port that clients use, and without credentials or spaces, such as \"http://10.0.0.100/\"";
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct SiteCheck {
+pub struct SiteCheck {
     /// It has the site's name, and a URL with a host.
     pub(crate) rule: CheckRule,
     /// The duty whose hosts get the same request.

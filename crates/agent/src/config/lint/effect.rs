@@ -124,7 +124,8 @@ pub(crate) fn unmet_needs(config: &RawConfig) -> Vec<Diagnostic> {
 fn of_record<R: Record>(record: &R, prefix: &str, context: Context<'_>) -> Vec<Diagnostic> {
     let mut record = record.clone();
     let mut found = Vec::new();
-    for ((setting, slot), needs) in record.places().zip(R::NEEDS) {
+    for (setting, slot) in record.places() {
+        let needs = setting.needs;
         if asks_for_something(setting, &slot) {
             found.extend(
                 needs.iter().filter_map(|need| diagnose(need, &format!("{prefix}{}", setting.key), context)),

@@ -104,14 +104,13 @@ fn path(key: &str, path: &Path) -> Value {
 fn handler_fields(handler: &HandlerSpec) -> Vec<(&'static str, Option<Value>)> {
     match handler {
         HandlerSpec::Line(line) => vec![("", Some(text(line)))],
-        HandlerSpec::Fields { filter, command, timeout, queue, concurrency }
-        | HandlerSpec::Repeatable { filter, command, timeout, queue, concurrency } => vec![
+        HandlerSpec::Fields { filter, command, timeout, queue, concurrency, again } => vec![
             (".filter", (!filter.is_empty()).then(|| text(filter))),
             (".command", Some(text(command))),
             (".timeout", timeout.as_deref().map(text)),
             (".queue", queue.map(Value::from)),
             (".concurrency", concurrency.map(Value::from)),
-            (".again", matches!(handler, HandlerSpec::Repeatable { .. }).then_some(Value::Bool(true))),
+            (".again", again.then_some(Value::Bool(true))),
         ],
     }
 }

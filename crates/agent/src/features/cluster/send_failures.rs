@@ -126,16 +126,16 @@ impl SendFailures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Config, Machine};
+    use crate::config::Machine;
     use std::net::Ipv4Addr;
     use villein_core::config::Config as NodeConfig;
     use villein_core::member::WireAddr;
     use villein_core::time::Duration;
 
-    fn config() -> Config {
+    fn config() -> Settings {
         let addr = WireAddr::from_ip(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)));
         let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
-        Config::new(NodeConfig::new("alpha".into(), addr, 7946), machine)
+        Settings::new(NodeConfig::new("alpha".into(), addr, 7946), machine)
     }
 
     fn peer(number: u8) -> SocketAddr {
@@ -165,14 +165,14 @@ mod tests {
             ("[2001:db8::1]:7946", "2001:db8::1"),
         ];
         for (bind_text, from) in cases {
-            let config = Config { bind_text: bind_text.to_owned(), ..config() };
-            assert_eq!(SendFailures::new(&Settings::new(config)).from.to_string(), from, "{bind_text}");
+            let config = Settings { bind_text: bind_text.to_owned(), ..config() };
+            assert_eq!(SendFailures::new(&config).from.to_string(), from, "{bind_text}");
         }
     }
 
     #[test]
     fn send_outage_is_logged_after_a_delay_then_rarely() {
-        let mut reach = SendFailures::new(&Settings::new(config()));
+        let mut reach = SendFailures::new(&config());
         let start = at(500);
         let mut logged = Vec::new();
         for step in 0..72_000_u32 {
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn successful_send_ends_the_outage() {
-        let mut reach = SendFailures::new(&Settings::new(config()));
+        let mut reach = SendFailures::new(&config());
         assert_eq!(fail(&mut reach, at(0), &[peer(2)]), 0);
         assert_eq!(fail(&mut reach, at(3000), &[peer(2), peer(3)]), 1);
         reach.on_sent(at(4000), peer(2));
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn short_outage_is_not_logged() {
-        let mut reach = SendFailures::new(&Settings::new(config()));
+        let mut reach = SendFailures::new(&config());
         for round in 0..100 {
             let start = round * 5000;
             assert_eq!(fail(&mut reach, at(start), &[peer(2)]), 0);
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn one_reachable_destination_suppresses_the_warning() {
-        let mut reach = SendFailures::new(&Settings::new(config()));
+        let mut reach = SendFailures::new(&config());
         for second in 0..10_000 {
             assert_eq!(reach.end_of_outage(at(second * 1000)), None);
             assert_eq!(fail(&mut reach, at(second * 1000), &[peer(2), peer(3)]), 0, "after {second} s");
@@ -228,7 +228,7 @@ mod tests {
     /// The host reaches itself even if its interface is down, because the interface still has its address.
     #[test]
     fn packets_to_self_are_ignored() {
-        let mut reach = SendFailures::new(&Settings::new(config()));
+        let mut reach = SendFailures::new(&config());
         assert_eq!(fail(&mut reach, at(0), &[peer(1), peer(2)]), 0);
         reach.on_sent(at(1000), peer(1));
         assert_eq!(reach.end_of_outage(at(3000)), None);

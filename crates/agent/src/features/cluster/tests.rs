@@ -1,7 +1,6 @@
 //! The cluster feature alone.
 
 use super::{Cluster, Input, JoinFailureKind, LifecycleState, RuntimeTags};
-use crate::config::Config;
 use crate::config::Settings;
 use crate::cx::effect::JoinPurpose;
 use crate::cx::testing::{CLIENT, TestCx, config};
@@ -12,11 +11,11 @@ use villein_core::exchange_error::ExchangeError;
 use villein_core::internal::Snapshot;
 use villein_core::time::Instant;
 
-fn start(config: Config) -> (Cluster, TestCx) {
-    let mut settings = Settings::new(config);
+fn start(config: Settings) -> (Cluster, TestCx) {
+    let mut settings = config;
     let tags = RuntimeTags::restore(&mut settings, &"".into());
     let mut cluster = Cluster::new(&settings, &Snapshot::default(), tags, [[1; 32]; 2], Instant::ORIGIN);
-    let mut test = TestCx::of(settings);
+    let mut test = TestCx::new(settings);
     for input in [Input::NodeStarted, Input::Start, Input::Tick] {
         cluster.handle(input, &mut test.cx());
     }
@@ -33,7 +32,7 @@ fn an_agent_with_nothing_to_join_is_ready_at_once() {
 #[test]
 fn a_failed_join_is_reported_with_its_cause() {
     let seed = SocketAddr::from(([127, 0, 0, 2], 7946));
-    let (mut cluster, mut test) = start(Config { retry_join: vec![seed.to_string()], ..config() });
+    let (mut cluster, mut test) = start(Settings { retry_join: vec![seed.to_string()], ..config() });
     let texts = &[seed.to_string().into()];
     cluster.handle(Input::Join { purpose: JoinPurpose::Retry, texts, replay: false }, &mut test.cx());
     let failures = vec![(seed, ExchangeError::Connect("connection refused".to_owned()))];

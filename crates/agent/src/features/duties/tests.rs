@@ -1,8 +1,11 @@
 //! The duties feature alone.
 
 use super::{Cause, Duties, Input, LeaseState, LockRequest};
-use crate::config::{Config, DutySpec};
+use crate::config::File;
+use crate::config::Settings;
+use crate::config::raw::RawDuty;
 use crate::cx::request::Response;
+use crate::cx::testing::configured;
 use crate::cx::testing::{CLIENT, TestCx, config};
 use crate::io::{Action, FileId};
 use crate::limits::WRITABLE_RETRY;
@@ -13,7 +16,7 @@ use villein_rpc::response::LeaseRecord;
 
 /// The feature on a host whose only voter is another one, which never answers.
 fn start() -> (Duties, TestCx) {
-    let mut test = TestCx::new(Config { lease_voters: vec!["other".into()], ..config() });
+    let mut test = TestCx::new(Settings { lease_voters: vec!["other".into()], ..config() });
     let mut duties = Duties::new([1; 32]);
     for input in [Input::ProcessStarted, Input::Boottime(Duration::ZERO), Input::Start] {
         duties.handle(input, &mut test.cx());
@@ -77,8 +80,12 @@ fn lease_without_voters_waits_only_if_a_store_is_expected() {
 
 #[test]
 fn failed_update_of_the_guards_token_is_repeated_until_it_succeeds() {
-    let duty = DutySpec { name: Some("job".into()), run: Some("true".into()), ..DutySpec::default() };
-    let mut test = TestCx::new(Config { lease_voters: vec!["other".into()], duties: vec![duty], ..config() });
+    let duty = RawDuty { name: Some("job".into()), run: Some("true".into()), ..RawDuty::default() };
+    let mut test = TestCx::new(configured(File {
+        lease_voters: vec!["other".into()],
+        duties: vec![duty],
+        ..File::default()
+    }));
     test.settings.process_env.run_files = "run/n".into();
     let mut duties = Duties::new([1; 32]);
     duties.handle(Input::Start, &mut test.cx());
@@ -102,9 +109,12 @@ fn failed_update_of_the_guards_token_is_repeated_until_it_succeeds() {
 #[test]
 fn guard_that_connects_to_a_departing_agent_is_ended_unless_that_restarts() {
     for (spares_others, is_ended) in [(true, false), (false, true)] {
-        let duty = DutySpec { name: Some("job".into()), run: Some("true".into()), ..DutySpec::default() };
-        let mut test =
-            TestCx::new(Config { lease_voters: vec!["other".into()], duties: vec![duty], ..config() });
+        let duty = RawDuty { name: Some("job".into()), run: Some("true".into()), ..RawDuty::default() };
+        let mut test = TestCx::new(configured(File {
+            lease_voters: vec!["other".into()],
+            duties: vec![duty],
+            ..File::default()
+        }));
         test.settings.process_env.run_files = "run/n".into();
         let fingerprint = test.settings.dynamic.duties[0].fingerprint;
         let guard = LockState { name: "job".into(), duty: fingerprint, ..LockState::default() };

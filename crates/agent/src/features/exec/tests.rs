@@ -2,9 +2,8 @@
 
 use super::{Exec, Input, Report};
 use crate::client::exec::{Nonce, Proof, Selector, Statement, hash};
-use crate::config::Config;
 use crate::config::entry::exec::{Allowed, AuthorizedKey};
-use crate::config::{File, settings};
+use crate::config::{File, values};
 use crate::cx::effect::Effect;
 use crate::cx::ids::FileOwner;
 use crate::cx::request::Response;
@@ -23,13 +22,13 @@ use villein_rpc::request;
 use villein_rpc::response::{ExecEnd, ExecRecord};
 
 fn allowing(command: &str) -> Allowed {
-    settings::exec(&File { exec_allow: vec![command.into()], ..File::default() }).expect("the list is valid")
+    values::exec(&File { exec_allow: vec![command.into()], ..File::default() }).expect("the list is valid")
 }
 
 /// Another host asks for this command. Returns the feature, and the number of programs that it has started.
 fn asked_for(command: &str, is_sealed: bool) -> (Exec, usize) {
     let (mut exec, mut test) =
-        (Exec::new([1; 32]), TestCx::new(Config { exec: allowing("uptime"), ..config() }));
+        (Exec::new([1; 32]), TestCx::new(config().with(|dynamic| dynamic.exec = allowing("uptime"))));
     let request =
         Request { node: b"n", from: b"other", user: b"root", command: vec![command.as_bytes()], input: b"" };
     let (from, body) = (([127, 0, 0, 2], 7946).into(), PeerMessage::Run(request).encode());
@@ -88,7 +87,10 @@ impl Target {
     fn challenging(after: Duration) -> (Target, Nonce) {
         let mut exec = allowing("id");
         exec.keys.push(AuthorizedKey { key: Target::key().1, shown: "alice".to_owned() });
-        let mut target = Target { exec: Exec::new([1; 32]), test: TestCx::new(Config { exec, ..config() }) };
+        let mut target = Target {
+            exec: Exec::new([1; 32]),
+            test: TestCx::new(config().with(|dynamic| dynamic.exec = exec)),
+        };
         target.test.advance(after);
         let request = Request { node: b"n", from: b"other", user: b"root", command: vec![b"id"], input: b"" };
         target.receive(&trailer::with_can_sign(&PeerMessage::Run(request), true), true);
@@ -189,7 +191,7 @@ fn request_during_the_read_of_the_key_history_runs_only_if_there_is_no_file() {
         (Err("input/output error"), Duration::ZERO, 0),
     ] {
         let mut exec = Exec::new([1; 32]);
-        let mut test = TestCx::new(Config { exec: allowing("uptime"), ..config() });
+        let mut test = TestCx::new(config().with(|dynamic| dynamic.exec = allowing("uptime")));
         test.settings.snapshot_path = Some("snapshot".into());
         exec.handle(Input::ProcessStarted, &mut test.cx());
 
@@ -217,7 +219,7 @@ fn unreadable_key_history_is_read_again_for_the_next_request() {
     let had_keys = Ok(Some(FileContents(Vec::new())));
     for (result, running) in [(Ok(None), 1), (had_keys, 0), (Err("input/output error"), 0)] {
         let mut exec = Exec::new([1; 32]);
-        let mut test = TestCx::new(Config { exec: allowing("uptime"), ..config() });
+        let mut test = TestCx::new(config().with(|dynamic| dynamic.exec = allowing("uptime")));
         test.settings.snapshot_path = Some("snapshot".into());
         exec.handle(Input::ProcessStarted, &mut test.cx());
         exec.handle(Input::File(FileOwner::Exec.id(0), &Err("too many open files")), &mut test.cx());

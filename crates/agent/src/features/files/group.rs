@@ -18,7 +18,7 @@ use crate::cx::child::output::explained;
 use crate::cx::child::timeout::redacted;
 use crate::cx::child::{Command, log_unredacted};
 use crate::cx::ids::FileOwner;
-use crate::io::inner::Overwrite;
+use crate::io::Overwrite;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, FileOp};
 use crate::limits::{FILE_LOOK, LOADED_AGAIN};
 use crate::model::contact::StaleReason;

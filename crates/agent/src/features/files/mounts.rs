@@ -65,9 +65,7 @@ impl Mounts {
 
     /// Plans a search if a round has changed this file. Rounds also recur without changes, so no other timer is needed.
     pub(super) fn on_round_ended(&mut self, file: &GeneratedFile, cx: &Cx<'_>) {
-        if cx.capabilities.all_actions
-            && (!self.is_checked(file) || self.ended_at + MOUNTS_INTERVAL <= cx.clock.now)
-        {
+        if !self.is_checked(file) || self.ended_at + MOUNTS_INTERVAL <= cx.clock.now {
             self.plan(self.ended_at + MOUNTS_PAUSE);
         }
     }

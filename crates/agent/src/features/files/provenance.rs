@@ -45,7 +45,7 @@ impl Provenance {
         cx: &mut Cx<'_>,
     ) -> bool {
         // Without these files, no later agent has stored state either.
-        if !cx.capabilities.catalog || cx.settings.snapshot_path.is_none() {
+        if cx.settings.snapshot_path.is_none() {
             return !self.is_restored || now.is_none();
         }
 

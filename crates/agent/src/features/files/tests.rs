@@ -2,8 +2,10 @@
 
 use super::report::{FileReport, HoldReason};
 use super::{FileState, Files, Input};
-use crate::config::{Config, FileSpec};
-use crate::cx::testing::{TestCx, config};
+use crate::config::File;
+use crate::config::raw::RawFile;
+use crate::cx::testing::TestCx;
+use crate::cx::testing::configured;
 use crate::io::{Action, FileId, Outbox};
 use crate::model::contact::StaleReason;
 use villein_core::internal::Snapshot;
@@ -11,10 +13,10 @@ use villein_core::time::Duration;
 
 fn start(at_least: i64) -> (Files, TestCx) {
     let (path, format) = (Some("/members.json".into()), Some("json".into()));
-    let spec = FileSpec { path, format, at_least: Some(at_least), ..FileSpec::default() };
+    let spec = RawFile { path, format, at_least: Some(at_least), ..RawFile::default() };
     let (mut files, mut test) = (
         Files::new(&Snapshot::default(), &"alpha".into(), [0; 32]),
-        TestCx::new(Config { files: vec![spec], ..config() }),
+        TestCx::new(configured(File { files: vec![spec], ..File::default() })),
     );
     files.handle(Input::Start, &mut test.cx());
     (files, test)

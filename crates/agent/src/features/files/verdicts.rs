@@ -48,7 +48,7 @@ impl Verdicts {
         if self.is_read {
             self.forget_removed(cx);
         } else if !StateFile::FileVerdicts.is_busy(cx) {
-            self.is_read = !StateFile::FileVerdicts.open(cx.capabilities.catalog, cx);
+            self.is_read = !StateFile::FileVerdicts.open(true, cx);
         }
     }
 
@@ -106,7 +106,7 @@ impl Verdicts {
 
     /// Writes the file, one version at a time: many changes share a few writes.
     pub(super) fn save(&mut self, cx: &mut Cx<'_>) {
-        if !self.is_behind || !cx.capabilities.catalog || StateFile::FileVerdicts.is_busy(cx) {
+        if !self.is_behind || StateFile::FileVerdicts.is_busy(cx) {
             return;
         }
         self.is_behind = false;

@@ -122,7 +122,7 @@ impl WantedServices {
     pub(super) fn on_reload<'a>(&mut self, files: impl Iterator<Item = &'a GeneratedFile>, cx: &mut Cx<'_>) {
         let paths = template_paths(files);
         if !paths.is_empty() && !std::mem::replace(&mut self.is_opened, true) {
-            self.is_read = !StateFile::FileServices.open(cx.capabilities.catalog, cx);
+            self.is_read = !StateFile::FileServices.open(true, cx);
         }
         self.keep_only(&paths, cx);
     }
@@ -216,9 +216,6 @@ impl WantedServices {
 
     fn save(&mut self, cx: &mut Cx<'_>) {
         self.schedule_review(cx);
-        if !cx.capabilities.catalog {
-            return;
-        }
 
         let entries = self.by_path.iter();
         let saved: Saved =

@@ -177,8 +177,14 @@ impl Kept {
     fn add(&mut self, record: Record<'_>, scripts: &mut SortedMap<u64, (u64, u64)>) {
         match record {
             Record::Handler { lane, filter, command } => {
-                let spec =
-                    HandlerSpec::Fields { filter, command, timeout: None, queue: None, concurrency: None };
+                let spec = HandlerSpec::Fields {
+                    filter,
+                    command,
+                    timeout: None,
+                    queue: None,
+                    concurrency: None,
+                    again: false,
+                };
                 if let Ok(handler) = Handler::from_spec(&spec) {
                     self.handlers.insert(lane, handler);
                 }

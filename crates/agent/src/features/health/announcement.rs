@@ -22,21 +22,16 @@ impl Health {
         self.publish_warning(cx);
         let (tags, protocol) = (cx.node.local_member().tags, cx.settings.node.protocol);
         let mut in_tag = self.services.for_tag();
-        let wanted: Vec<Service> = in_tag.iter().map(|one| one.service.clone()).collect();
         in_tag.truncate(self.fitted(&tags, protocol).services);
-        let (mut listed, mut left_out) = fit_list(self.services.announced(), &in_tag, true, cx);
+        let (mut listed, mut left_out) = fit_list(self.services.announced(), &in_tag, true);
         if !left_out.is_empty() {
             // Details of health must never cost an instance its place.
-            (listed, left_out) = fit_list(self.services.announced(), &in_tag, false, cx);
+            (listed, left_out) = fit_list(self.services.announced(), &in_tag, false);
         }
         if left_out.is_empty() {
             self.excess = None;
         } else if self.excess.as_ref().is_none_or(|known| known.services != left_out) {
-            let why = if cx.capabilities.catalog {
-                format!("the limit is {}", host_limit())
-            } else {
-                format!("tags and services are {} bytes too long", tags::excess(&tags, &wanted, protocol))
-            };
+            let why = format!("the limit is {}", host_limit());
             let excess = Excess { services: left_out, why, since: cx.clock.now };
             cx.log(
                 Level::Warn,
@@ -97,9 +92,7 @@ pub(super) fn fit_list(
     all: impl Iterator<Item = Endpoint>,
     in_tag: &[Endpoint],
     with_details: bool,
-    cx: &Cx<'_>,
 ) -> (Vec<Instance>, Vec<String>) {
-    let room = cx.capabilities.catalog_room();
     let (mut listed, mut size, mut left_out) = (Vec::new(), Size::default(), Vec::new());
     // The tag has no place for an ID or a failure.
     let needs_list = |one: &Endpoint| {
@@ -111,7 +104,7 @@ pub(super) fn fit_list(
             endpoint.service.tags.remove(WARNING_TAG.as_bytes());
         }
         let instance = endpoint.listed();
-        if (size + Size::of(&instance)).fits(room) {
+        if (size + Size::of(&instance)).fits(Size::HOST) {
             size = size + Size::of(&instance);
             listed.push(instance);
         } else {

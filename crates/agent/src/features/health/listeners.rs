@@ -31,15 +31,18 @@ impl Listeners {
         self.ports = ports;
     }
 
-    /// Starts a query, or joins one that has just started. `None` if each check has to ask for its own port.
-    pub(super) fn query(&mut self, owner: ChildOwner, cx: &mut Cx<'_>) -> Option<ChildId> {
+    /// Starts a query, or joins one that has just started.
+    pub(super) fn query(&mut self, owner: ChildOwner, cx: &mut Cx<'_>) -> ChildId {
         let now = cx.clock.now;
-        if cx.capabilities.all_actions && (self.awaited.is_none() || self.queried_at != Some(now)) {
-            let id = cx.ids.new_child(owner);
-            cx.out.list_listeners(id, self.ports.clone());
-            (self.awaited, self.queried_at) = (Some(id), Some(now));
+        if let Some(id) = self.awaited.filter(|_| self.queried_at == Some(now)) {
+            return id;
         }
-        self.awaited
+
+        let id = cx.ids.new_child(owner);
+        cx.out.list_listeners(id, self.ports.clone());
+        self.awaited = Some(id);
+        self.queried_at = Some(now);
+        id
     }
 
     /// Starts a query if the last one is old. It needs no deadline, because the checks cause ticks.

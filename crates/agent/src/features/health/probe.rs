@@ -53,11 +53,7 @@ impl Run {
                 cx.out.probe_accepts(id, SocketAddr::new(address(rule, cx), *port), rule.timeout);
                 id
             }
-            Method::Listens(port) => listeners.query(owner, cx).unwrap_or_else(|| {
-                let id = cx.ids.new_child(owner);
-                cx.out.probe(id, Probe::Listeners { port: *port });
-                id
-            }),
+            Method::Listens(_) => listeners.query(owner, cx),
         };
         Run::Probe {
             id,
@@ -196,11 +192,10 @@ fn connect(
         authority: authority(url, own),
         service: url.path.strip_prefix('/').unwrap_or(&url.path).to_owned(),
     });
-    // Drivers of all releases can do this much. The address of an instance is never link-local.
+    // The address of an instance is never link-local.
     let plain =
         ProbeOptions { is_untrusted: options.is_untrusted && url.host.is_empty(), ..ProbeOptions::default() };
-    let reads_greeting =
-        matches!(rule.method, Method::Tcp(_)) && port == mysql::PORT && cx.capabilities.all_actions;
+    let reads_greeting = matches!(rule.method, Method::Tcp(_)) && port == mysql::PORT;
     if !url.is_tls && !reads_greeting && grpc.is_none() && *options == plain {
         cx.out.probe(id, Probe::Connect { host, port, request, longest });
         return id;

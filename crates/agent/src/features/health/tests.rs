@@ -1,14 +1,16 @@
 //! The health feature alone.
 
 use super::{Blocker, CheckOutcome, Health, Input};
+use crate::config::File;
 use crate::config::Settings;
 use crate::config::entry::registration;
 use crate::config::entry::service::{ReportedState, Source};
-use crate::config::{CheckSpec, Config};
+use crate::config::raw::RawCheck;
 use crate::cx::effect::Effect;
 use crate::cx::request::Response;
+use crate::cx::testing::configured;
 use crate::cx::testing::{CLIENT, TestCx, config};
-use crate::internal::io::{Action, all_actions};
+use crate::internal::io::Action;
 use crate::io::{ChildStatus, Outbox};
 use crate::model::drain::{Drain, INSTANCE_MARK};
 use crate::model::out_of_service::Reason;
@@ -21,20 +23,20 @@ use villein_rpc::instances::Register;
 
 const EVERY: Duration = Duration::from_secs(10);
 
-fn with_check() -> Config {
-    let check = CheckSpec { name: Some("disk".into()), command: Some("true".into()), ..CheckSpec::default() };
-    Config { checks: vec![check], ..config() }
+fn with_check() -> Settings {
+    let check = RawCheck { name: Some("disk".into()), command: Some("true".into()), ..RawCheck::default() };
+    configured(File { checks: vec![check], ..File::default() })
 }
 
-fn start(config: Config, stored: &str) -> (Health, TestCx) {
-    start_with(Settings::new(config), stored)
+fn start(config: Settings, stored: &str) -> (Health, TestCx) {
+    start_with(config, stored)
 }
 
 fn start_with(mut settings: Settings, stored: &str) -> (Health, TestCx) {
     let restored = Restored { drained: stored.into(), ..Restored::default() };
     settings.process_env.boot = "b1".to_owned();
     let mut health = Health::new(&mut settings, &restored, Instant::ORIGIN);
-    let mut test = TestCx::of(settings);
+    let mut test = TestCx::new(settings);
     health.handle(Input::BootKnown, &mut test.cx());
     health.handle(Input::Start, &mut test.cx());
     (health, test)
@@ -79,12 +81,13 @@ fn third_consecutive_failure_takes_the_host_out_of_service() {
 #[test]
 fn checks_of_one_slow_server_never_wait_for_long() {
     const WORK: Duration = Duration::from_millis(250);
-    let check = |number| CheckSpec {
+    let check = |number| RawCheck {
         name: Some(format!("site{number}").into()),
         command: Some("true".into()),
-        ..CheckSpec::default()
+        ..RawCheck::default()
     };
-    let (mut health, mut test) = start(Config { checks: (0..16).map(check).collect(), ..config() }, "");
+    let (mut health, mut test) =
+        start(configured(File { checks: (0..16).map(check).collect(), ..File::default() }), "");
 
     // The server has one worker. Each request is queued with the time of its response.
     let (mut queue, mut runs) = (VecDeque::new(), 0);
@@ -133,14 +136,14 @@ fn run_behind_one_worker(health: &mut Health, hangs_until: Instant, test: &mut T
 
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
-fn with_impatient_checks() -> Config {
-    let check = |number| CheckSpec {
+fn with_impatient_checks() -> Settings {
+    let check = |number| RawCheck {
         name: Some(format!("site{number}").into()),
         command: Some("true".into()),
         timeout_ns: TIMEOUT.as_nanos().try_into().ok(),
-        ..CheckSpec::default()
+        ..RawCheck::default()
     };
-    Config { checks: (0..12).map(check).collect(), ..config() }
+    configured(File { checks: (0..12).map(check).collect(), ..File::default() })
 }
 
 #[test]
@@ -153,7 +156,7 @@ fn first_runs_that_time_out_behind_each_other_fail_no_check() {
 #[test]
 fn first_run_that_hangs_beside_a_quick_check_counts() {
     let mut config = with_impatient_checks();
-    config.checks.truncate(2);
+    config.dynamic.checks.truncate(2);
     let (mut health, mut test) = start(config, "");
     health.handle(Input::Tick, &mut test.cx());
     let ids: Vec<_> = test.spawned().into_iter().map(|(id, _)| id).collect();
@@ -255,7 +258,7 @@ fn while_docker_is_away_a_check_only_takes_a_container_out() {
         let (rule, _) = registration::parse(&request, source, [127, 0, 0, 1].into()).expect("it is valid");
         health.handle(Input::Discovered(&[rule]), &mut test.cx());
         health.handle(Input::Tick, &mut test.cx());
-        let probes = all_actions(&test.out).filter_map(|action| match action {
+        let probes = test.out.actions().filter_map(|action| match action {
             Action::Probe { id, .. } | Action::ProbeUrl { id, .. } => Some(id),
             _ => None,
         });

@@ -42,7 +42,7 @@ impl Host {
         settings.snapshot_path = Some("snapshot".into());
         settings.node.addr = settings.node.addr.with_ip([10, 0, 0, 1].into());
         boot.clone_into(&mut settings.process_env.boot);
-        let (feature, test) = (Instances::default(), TestCx::of(settings));
+        let (feature, test) = (Instances::default(), TestCx::new(settings));
         Host { feature, test, file, run_file: None, is_disk_full: false, writes: 0, discovered: None }
     }
 
@@ -192,7 +192,7 @@ fn clone_that_waits_for_a_hung_disk_withdraws_instances_once() {
     let mut settings = Settings::of_json("{}");
     settings.snapshot_path = Some("snapshot".into());
     settings.is_state_copied = true;
-    let (mut feature, mut test) = (Instances::default(), TestCx::of(settings));
+    let (mut feature, mut test) = (Instances::default(), TestCx::new(settings));
     feature.handle(Input::ProcessStarted, &mut test.cx());
     for expected in [0, 1, 1] {
         test.advance(INSTANCES_UNREAD / 2);

@@ -20,7 +20,7 @@ use villein_core::internal::store::kv::{Op, Verb, limits};
 use villein_core::text::Text;
 
 #[derive(Debug, Default)]
-pub(crate) struct EncryptedPrefixes(pub(crate) Vec<Prefix>);
+pub struct EncryptedPrefixes(pub(crate) Vec<Prefix>);
 
 /// An entry of `encrypted_prefixes`, with this host's keys for it.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use villein_core::gotext::quote;
 
 /// `CODE`, or `CODE:SUBJECT`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Acceptance {
+pub struct Acceptance {
     pub(crate) code: Code,
     subject: Option<String>,
 }

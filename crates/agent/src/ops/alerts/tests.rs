@@ -20,7 +20,7 @@ struct Notifier {
 impl Notifier {
     fn new() -> Notifier {
         Notifier {
-            test: TestCx::of(Settings::of_json(r#"{"event_handlers": ["problem=notify"]}"#)),
+            test: TestCx::new(Settings::of_json(r#"{"event_handlers": ["problem=notify"]}"#)),
             ledger: Ledger::default(),
         }
     }

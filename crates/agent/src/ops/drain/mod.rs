@@ -159,8 +159,7 @@ impl Announcement {
     fn agent_blocker(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) -> Option<String> {
         let Parts { features, catalog_file, .. } = parts;
         let member = cx.node.member(&self.node);
-        // Without a catalog, no list ever arrives.
-        let has_list = cx.lists.version(&self.node) >= self.version || !cx.capabilities.catalog;
+        let has_list = cx.lists.version(&self.node) >= self.version;
         let Some(member) = member.filter(|member| has_list && health_tags(member) == self.tags) else {
             self.known = None;
             return Some("has not received the change yet".to_owned());

@@ -333,22 +333,24 @@ fn tests_the_same(old: &CheckRule, new: &CheckRule) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{CheckSpec, Config, Settings};
-    use crate::cx::testing::{TestCx, config};
+    use crate::config::File;
+    use crate::config::raw::RawCheck;
+    use crate::cx::testing::TestCx;
+    use crate::cx::testing::configured;
 
     #[test]
     fn check_starts_when_the_previous_one_has_ended_or_is_slow() {
-        let check = |number| CheckSpec {
+        let check = |number| RawCheck {
             name: Some(format!("site{number}").into()),
             command: Some("true".into()),
-            ..CheckSpec::default()
+            ..RawCheck::default()
         };
-        let settings = Settings::new(Config { checks: (0..3).map(check).collect(), ..config() });
+        let settings = configured(File { checks: (0..3).map(check).collect(), ..File::default() });
         let mut trials = Trials { candidates: Vec::new(), next_start: None, last_start: Instant::ORIGIN };
         for rule in &settings.dynamic.checks {
             trials.add(Subject::Host, rule, &[], true);
         }
-        let mut test = TestCx::of(settings);
+        let mut test = TestCx::new(settings);
         let started = |trials: &mut Trials, test: &mut TestCx| {
             assert!(!trials.advance(&mut test.cx()));
             test.spawned().len()

@@ -14,7 +14,7 @@ use crate::cx::fanout::{Answers, NoAnswer};
 use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
 use crate::features::files::departed::may_return;
-use crate::io::secret_files::{ExposedFiles, SecretFiles};
+use crate::io::secret_files::{InspectedFiles, SecretFiles};
 use crate::limits::{AUDIT_DISK_TIME, AUDITS};
 use crate::model::exposure::{Exposure, Kind, bounded};
 use crate::model::peer::PeerMessage;
@@ -130,7 +130,7 @@ impl Security {
         self.audits.insert(id, Audit { requester, found, until: cx.clock.now + AUDIT_DISK_TIME });
     }
 
-    pub(crate) fn on_files(&mut self, files: &ExposedFiles, writable: &[Vec<u8>], cx: &mut Cx<'_>) {
+    pub(crate) fn on_files(&mut self, files: &InspectedFiles, cx: &mut Cx<'_>) {
         let Some(Audit { requester, mut found, .. }) = self.audits.remove(&files.id) else { return };
 
         for path in &files.readable {
@@ -138,7 +138,7 @@ impl Security {
             let remedy = format!("run 'chmod o-rwx {}', and replace those secrets", argument(path));
             found.push(Exposure::new(Kind::SecretReadable, &what, &remedy));
         }
-        for path in writable {
+        for path in &files.writable {
             let what = format!(
                 "every local user can write {}, and so have the agent run any command",
                 escape::line(path)

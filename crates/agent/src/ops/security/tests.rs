@@ -96,7 +96,7 @@ fn disk_that_hangs_leaves_the_host_partly_examined() {
 
     test.advance(AUDIT_DISK_TIME);
     security.handle(Input::Tick, &mut test.cx());
-    security.on_files(&ExposedFiles::default(), &[], &mut test.cx());
+    security.on_files(&InspectedFiles::default(), &mut test.cx());
 
     let Some(Effect::Command(_, Command::Say { body, .. })) = test.effects.pop_front() else {
         panic!("no answer")

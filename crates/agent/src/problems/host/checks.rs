@@ -81,9 +81,8 @@ mod tests {
     use crate::config::Settings;
     use crate::cx::testing::{CLIENT, TestCx};
     use crate::features::health::{Health, Input};
+    use crate::io::Action;
     use crate::io::ChildStatus;
-    use crate::io::inner::Action;
-    use crate::io::outbox::all_actions;
     use crate::model::drain::Drain;
     use crate::model::problem::Severity;
     use villein_core::snapshot::Restored;
@@ -102,7 +101,7 @@ mod tests {
         fn new(json: &str) -> Host {
             let mut settings = Settings::of_json(json);
             let health = Health::new(&mut settings, &Restored::default(), Instant::ORIGIN);
-            let mut host = Host { health, test: TestCx::of(settings), listeners: "" };
+            let mut host = Host { health, test: TestCx::new(settings), listeners: "" };
             host.give(Input::Start);
             host
         }
@@ -125,7 +124,7 @@ mod tests {
                     Action::ListListeners { id, .. } => Some(id),
                     _ => None,
                 };
-                let queries: Vec<_> = all_actions(&self.test.out).filter_map(query).collect();
+                let queries: Vec<_> = self.test.out.actions().filter_map(query).collect();
                 assert!(queries.len() <= 1, "all services share one query");
                 for id in queries {
                     self.give(Input::Child(id, &ChildStatus::Exited(0), self.listeners.as_bytes()));

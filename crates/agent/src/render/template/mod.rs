@@ -537,7 +537,8 @@ mod tests {
         let text = "{% for all in [services, all_services] %}{% for name, hosts in all.items() %}{{ name }}={{ hosts | length }} \
                     {% endfor %}{{ ['web', 'api', 'x'] | select('in', all) | join(',') }} {{ 'x' not in all }} {{ all.x }};{% endfor %}";
         let form = Form::Template(template(text));
-        let chosen = Choice::new(&filter, None).expect("it is valid").of(&form, &members, |_| None);
+        let chosen =
+            crate::render::tests::chosen(&Choice::new(&filter, None).expect("it is valid"), &form, &members);
         let contents = form.render_chosen(&chosen, &Host::default(), None).expect("it works");
         let expected = "web=1 web True [];api=0 db=0 web=1 web,api True [];";
         assert_eq!(String::from_utf8_lossy(&contents.bytes), expected);

@@ -6,14 +6,14 @@ use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
-use villein_agent::config::{Config, HostFacts, Machine, RecordedConfig};
-use villein_agent::internal::agent::new_extended;
+use villein_agent::config::Settings;
+use villein_agent::config::{HostFacts, Machine};
 use villein_agent::internal::config::enrollment::Enrollment;
 use villein_agent::internal::config::setup::{RawSources, Setup};
 use villein_agent::internal::config::values;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Caller, Clock, ConfigFile, Conn, ConnEvent, ProcessEnv};
-use villein_agent::recording::{Build, End, Event, Header, Scribe};
+use villein_agent::recording::{Build, End, Header, RecordedConfig, Scribe};
 use villein_core::config::Config as NodeConfig;
 use villein_core::crypto::{Key, Keyring};
 use villein_core::internal::Snapshot;
@@ -31,12 +31,12 @@ const JOINER: u64 = 9999;
 const MAX_STEPS: u32 = 100_000;
 
 /// Settings of a node on `127.0.0.NUMBER`.
-pub(crate) fn config_of(name: &str, number: u8) -> Config {
+pub(crate) fn config_of(name: &str, number: u8) -> Settings {
     let ip = IpAddr::V4(Ipv4Addr::new(127, 0, 0, number));
     let mut node = NodeConfig::new(name.into(), WireAddr::from_ip(ip), 7946);
     // Tests compare with answers of Serf, which does not speak the native dialect.
     node.native = false;
-    Config::new(node, machine())
+    Settings::new(node, machine())
 }
 
 fn machine() -> Machine {
@@ -79,7 +79,7 @@ impl Default for Cluster {
 
 impl Cluster {
     /// Starts agents that do not know each other.
-    pub(crate) fn new(configs: impl IntoIterator<Item = Config>) -> Cluster {
+    pub(crate) fn new(configs: impl IntoIterator<Item = Settings>) -> Cluster {
         let mut cluster = Cluster::default();
         for config in configs {
             cluster.start(config, Snapshot::default());
@@ -88,14 +88,14 @@ impl Cluster {
     }
 
     /// Starts one more agent and returns its index.
-    pub(crate) fn start(&mut self, config: Config, restored: Snapshot) -> usize {
+    pub(crate) fn start(&mut self, config: Settings, restored: Snapshot) -> usize {
         let place = self.add(config, restored);
         self.begin(place);
         place
     }
 
     /// Starts an agent on a host with these files.
-    pub(crate) fn start_with(&mut self, config: Config, files: SortedMap<String, Text>) -> usize {
+    pub(crate) fn start_with(&mut self, config: Settings, files: SortedMap<String, Text>) -> usize {
         let place = self.add(config, Snapshot::default());
         self.hosts[place].files = files;
         self.begin(place);
@@ -109,8 +109,8 @@ impl Cluster {
     }
 
     /// Makes one more agent, which has not started.
-    pub(crate) fn add(&mut self, config: Config, restored: Snapshot) -> usize {
-        self.add_seeded(config, restored, seed_of(self.hosts.len()))
+    pub(crate) fn add(&mut self, config: Settings, restored: Snapshot) -> usize {
+        self.add_seeded(config.into(), restored, seed_of(self.hosts.len()))
     }
 
     /// Makes one more agent from this configuration file. It has the disk of its `predecessor`.
@@ -138,41 +138,29 @@ impl Cluster {
             keys.first().map(|primary| Keyring::new(primary.clone(), keys.clone()).expect("they fit"));
         sources.enrollment = file("snapshot_path", ".join").and_then(Enrollment::decode).unwrap_or_default();
         let setup = Setup::new(sources, facts, None).expect("it is valid");
-        let at = self.add_agent(setup, addr, Snapshot::parse(disk.bytes(), true), seed_of(self.hosts.len()));
+        let at = self.add_seeded(setup, Snapshot::parse(disk.bytes(), true), seed_of(self.hosts.len()));
         (self.hosts[at].snapshot, self.hosts[at].files) = (disk, files);
         self.hosts[at].saved = saved;
         self.give(at, Input::Surroundings(ProcessEnv { boot: "first".to_owned(), ..ProcessEnv::default() }));
         at
     }
 
-    pub(super) fn add_seeded(&mut self, config: Config, restored: Snapshot, seed: [u8; 32]) -> usize {
-        let addr = config.advertised();
-        self.add_agent(Setup::from_config(config), addr, restored, seed)
-    }
-
-    /// Builds an agent as the binary does.
-    fn add_agent(&mut self, setup: Setup, addr: SocketAddr, restored: Snapshot, seed: [u8; 32]) -> usize {
-        let at = self.adopt(new_extended(setup, seed, restored, self.now), addr);
-        self.give(at, Input::Enable);
-        at
-    }
-
-    /// Adds a host for an agent that has had no input.
-    pub(crate) fn adopt(&mut self, agent: Agent, addr: SocketAddr) -> usize {
+    /// Adds a host with an agent that has had no input.
+    pub(super) fn add_seeded(&mut self, setup: Setup, restored: Snapshot, seed: [u8; 32]) -> usize {
+        let addr = setup.settings.advertised();
+        let agent = Agent::new(setup, seed, restored, self.now);
         self.world.add(agent, addr, Scripted::answering()).index()
     }
 
     /// Starts one more agent with this snapshot, and records its inputs.
-    pub(crate) fn start_recorded(&mut self, recipe: RecordedConfig, snapshot: &[u8]) -> usize {
-        let config = recipe.clone().config().expect("the settings are right");
-        let restored = Snapshot::parse(snapshot, config.node.rejoin_after_leave);
-        let place = self.add(config, restored);
+    pub(crate) fn start_recorded(&mut self, config: RecordedConfig, snapshot: &[u8]) -> usize {
+        let setup = config.clone().setup().expect("the settings are right");
+        let restored = Snapshot::parse(snapshot, setup.settings.node.rejoin_after_leave);
+        let place = self.add_seeded(setup, restored, seed_of(self.hosts.len()));
         let (build, seed, clock) = (Build::of(b"a lab"), seed_of(place), self.clock());
         let mut bytes = Vec::new();
-        Scribe::begin(&Header { build, recipe, seed, snapshot, clock }, &mut bytes);
+        Scribe::begin(&Header { build, config, seed, snapshot, clock }, &mut bytes);
         self.hosts[place].recording = Some((Scribe::default(), bytes));
-        // A replay needs it to build the same agent.
-        self.give(place, Input::Enable);
         self.give(place, Input::Started);
         place
     }
@@ -180,7 +168,7 @@ impl Cluster {
     /// Ends the recording of an agent and returns it.
     pub(crate) fn recording(&mut self, at: usize) -> Vec<u8> {
         let (scribe, mut bytes) = self.hosts[at].recording.take().expect("it is recorded");
-        scribe.put(self.clock(), Event::End(End::Exit), &mut bytes);
+        scribe.put_end(self.clock(), End::Exit, &mut bytes);
         bytes
     }
 

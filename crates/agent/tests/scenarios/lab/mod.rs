@@ -10,12 +10,11 @@ mod script;
 use self::cluster::{Cluster, Place, config_of};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
-use villein_agent::Agent;
-use villein_agent::config::Config;
-use villein_agent::internal::agent::begin;
+use villein_agent::config::{Dynamic, File, Settings};
 use villein_agent::internal::config::entry::handler::Handler;
+use villein_agent::internal::config::setup::Setup;
 use villein_agent::internal::io::Input;
-use villein_agent::io::{Caller, ChildId, ChildStatus, Clock, ConnEvent, Outbox, Signal};
+use villein_agent::io::{Caller, ChildId, ChildStatus, Clock, ConnEvent, Signal};
 use villein_core::internal::Snapshot;
 use villein_core::time::Duration;
 use villein_rpc::Request;
@@ -39,10 +38,40 @@ impl DerefMut for Lab {
 }
 
 /// Settings of a node `alpha` on 127.0.0.1 with the tag `role=web`.
-pub(crate) fn config() -> Config {
+pub(crate) fn config() -> Settings {
     let mut config = config_of("alpha", 1);
     config.node.tags.insert("role".into(), "web".into());
     config
+}
+
+/// Changes settings in ways that the struct update syntax cannot.
+pub(crate) trait Configure: Sized {
+    /// Changes some of the settings that a reload replaces.
+    fn with(self, change: impl FnOnce(&mut Dynamic)) -> Self;
+
+    /// Adds the generated files, checks, services and duties of this file.
+    fn add_entries(&mut self, file: File);
+
+    fn with_entries(mut self, file: File) -> Self {
+        self.add_entries(file);
+        self
+    }
+}
+
+impl Configure for Settings {
+    fn with(mut self, change: impl FnOnce(&mut Dynamic)) -> Settings {
+        change(&mut self.dynamic);
+        self
+    }
+
+    fn add_entries(&mut self, file: File) {
+        let file = File { lease_voters: self.lease_voters.clone(), ..file };
+        let parsed = self.reloaded(&file).expect("the entries are valid");
+        self.dynamic.files.extend(parsed.files);
+        self.dynamic.checks.extend(parsed.checks);
+        self.dynamic.services.extend(parsed.services);
+        self.dynamic.duties.extend(parsed.duties);
+    }
 }
 
 /// Parses handlers.
@@ -52,15 +81,16 @@ pub(crate) fn handlers(texts: &[&str]) -> Vec<Handler> {
 
 impl Lab {
     /// Creates and starts an agent.
-    pub(crate) fn new(config: Config) -> Lab {
-        Lab::with_snapshot(config, b"")
+    pub(crate) fn new(setup: impl Into<Setup>) -> Lab {
+        Lab::with_snapshot(setup, b"")
     }
 
     /// Creates and starts an agent that finds this snapshot.
-    pub(crate) fn with_snapshot(config: Config, snapshot: &[u8]) -> Lab {
-        let restored = Snapshot::parse(snapshot, config.node.rejoin_after_leave);
+    pub(crate) fn with_snapshot(setup: impl Into<Setup>, snapshot: &[u8]) -> Lab {
+        let setup = setup.into();
+        let restored = Snapshot::parse(snapshot, setup.settings.node.rejoin_after_leave);
         let mut lab = Lab(Cluster::new([]));
-        lab.0.add_seeded(config, restored, [7; 32]);
+        lab.0.add_seeded(setup, restored, [7; 32]);
         (lab.is_answered, lab.snapshot) = (false, Disk::with(snapshot));
         lab.give(Input::Started);
         lab
@@ -133,12 +163,6 @@ impl Lab {
     pub(crate) fn log_since(&self, mark: usize) -> String {
         self.0.log_since(0, mark)
     }
-}
-
-/// Gives an agent one input, and leaves its actions to the test.
-pub(crate) fn handle(agent: &mut Agent, clock: Clock, input: Input<'_>, out: &mut Outbox) {
-    begin(agent, clock, input, out);
-    agent.finish(out);
 }
 
 /// The arrival of a client whose user may do everything.

@@ -11,7 +11,6 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use villein_agent::internal::io::{Action, FoundMounts, Input, Validity};
-use villein_agent::internal::recording::put_input;
 use villein_agent::io::{
     ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Kill, Lookup, Outbox, Probe, Process, Program, ResolveId,
     SaveId, ServiceState, Sink, Socket, Spawn, StreamId,
@@ -212,7 +211,7 @@ impl Environment for Script {
         let clock = world.clock(host);
         world.env.digest.add(host.index(), clock.now, out);
         if let Some((scribe, bytes)) = &mut world.hosts[host.index()].recording {
-            put_input(scribe, clock, input, bytes);
+            scribe.put_input(clock, &input, bytes);
             scribe.on_actions(out);
         }
     }
@@ -280,14 +279,9 @@ impl Machine {
             {
                 Message::Exited(id, ChildStatus::Exited(1), "connection refused".into())
             }
-            Action::Probe {
-                id,
-                probe: probe @ (Probe::Connect { port, .. } | Probe::Listeners { port }),
-            } => {
-                let (status, output) = match (self.ports.get(port), probe) {
-                    (None, Probe::Connect { .. }) => (1, "connection refused"),
-                    (found, _) => (0, found.copied().unwrap_or_default()),
-                };
+            Action::Probe { id, probe: Probe::Connect { port, .. } } => {
+                let (status, output) =
+                    self.ports.get(port).map_or((1, "connection refused"), |found| (0, *found));
                 Message::Exited(id, ChildStatus::Exited(status), output.into())
             }
             Action::ProbeUrl { id, probe }

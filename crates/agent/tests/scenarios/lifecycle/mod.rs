@@ -6,7 +6,7 @@ mod reload;
 use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::{Lab, config};
 use std::net::SocketAddr;
-use villein_agent::config::Config;
+use villein_agent::config::Settings;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{Lookup, Signal, Sink};
 use villein_core::internal::Snapshot;
@@ -111,7 +111,7 @@ fn a_start_join_that_works_is_counted() {
 #[test]
 fn an_unreachable_seed_is_logged_also_when_another_one_works() {
     let mut config = config();
-    config.log_level = Level::Debug;
+    config.dynamic.log_level = Level::Debug;
     config.retry_join = ["typo", "127.0.0.9", "127.0.0.1"].map(str::to_owned).to_vec();
     let mut lab = Lab::new(config);
     let fail = |lab: &mut Lab| {
@@ -210,7 +210,7 @@ fn terminate_and_hangup() {
     assert!(lab.printed.contains("==> Caught signal: terminated\n"), "{}", lab.printed);
 
     let mut config = config();
-    config.leave_on_terminate = true;
+    config.dynamic.leave_on_terminate = true;
     let mut lab = Lab::new(config);
     lab.signal(Signal::Terminate);
     assert_eq!(lab.exit, None);
@@ -234,7 +234,7 @@ fn a_signal_during_the_start_join_leaves() {
 #[test]
 fn a_skipped_leave_ends_at_once() {
     let mut config = config();
-    config.skip_leave_on_interrupt = true;
+    config.dynamic.skip_leave_on_interrupt = true;
     let mut lab = Lab::new(config);
     lab.signal(Signal::Interrupt);
     assert_eq!(lab.exit, Some(1));
@@ -338,7 +338,7 @@ fn a_json_log_is_alone_on_standard_output() {
 
 /// Settings of a node that soon forgets failed members and contacts no other node by itself, so that only seeds lead to
 /// these members.
-fn forgetful(name: &str, number: u8, seeds: &[&str]) -> Config {
+fn forgetful(name: &str, number: u8, seeds: &[&str]) -> Settings {
     let mut config = config_of(name, number);
     config.retry_join = seeds.iter().map(|&seed| seed.to_owned()).collect();
     config.node.reconnect_timeout = Duration::from_secs(60);
@@ -414,7 +414,7 @@ fn a_node_that_rejoins_by_a_seed_gets_the_missed_events() {
 #[test]
 fn a_node_that_is_alone_looks_for_its_seeds_as_often_as_it_would_retry() {
     // The address that was joined at the start is also a seed.
-    let start = Config { start_join: vec!["127.0.0.2".to_owned()], ..forgetful("alpha", 1, &[]) };
+    let start = Settings { start_join: vec!["127.0.0.2".to_owned()], ..forgetful("alpha", 1, &[]) };
     let mut cluster = Cluster::new([forgetful("beta", 2, &[]), start]);
     cluster.hosts[0].side = 1;
     // Time for the failure to be detected, and for the last attempts to reconnect.
@@ -466,7 +466,7 @@ fn a_name_with_many_addresses_is_not_contacted_manyfold() {
 fn seeds_from_before_a_restart_are_joined_and_never_end_the_agent() {
     let mut restored = Snapshot::default();
     restored.restored.seeds = vec!["127.0.0.2".into()];
-    let alpha = Config { retry_max: 1, ..forgetful("alpha", 1, &[]) };
+    let alpha = Settings { retry_max: 1, ..forgetful("alpha", 1, &[]) };
     let mut cluster = Cluster::new([]);
     cluster.start(alpha, restored);
     cluster.pass(HOUR);

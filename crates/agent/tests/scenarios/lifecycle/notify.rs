@@ -4,7 +4,8 @@ use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::{Lab, config};
 use std::borrow::Cow;
 use std::net::SocketAddr;
-use villein_agent::config::{Config, ServiceManager};
+use villein_agent::config::ServiceManager;
+use villein_agent::config::Settings;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ConfigFile, ServiceState, Signal, Socket};
 use villein_core::internal::Snapshot;
@@ -13,12 +14,12 @@ use villein_rpc::Request;
 
 const WATCHDOG: Duration = Duration::from_secs(10);
 
-fn supervised(config: Config) -> Config {
-    Config { service_manager: Some(ServiceManager { watchdog: None }), ..config }
+fn supervised(config: Settings) -> Settings {
+    Settings { service_manager: Some(ServiceManager { watchdog: None }), ..config }
 }
 
-fn watched(config: Config) -> Config {
-    Config { service_manager: Some(ServiceManager { watchdog: Some(WATCHDOG) }), ..config }
+fn watched(config: Settings) -> Settings {
+    Settings { service_manager: Some(ServiceManager { watchdog: Some(WATCHDOG) }), ..config }
 }
 
 fn members(alive: usize, failed: usize) -> ServiceState {
@@ -66,7 +67,7 @@ fn an_idle_agent_wakes_as_rarely_with_a_manager_as_without() {
 fn the_start_is_over_when_the_start_join_has_worked() {
     let join = vec!["127.0.0.2:7946".to_owned()];
     let mut cluster = Cluster::new([config_of("beta", 2)]);
-    let start_join = Config { start_join: join, ..config_of("alpha", 1) };
+    let start_join = Settings { start_join: join, ..config_of("alpha", 1) };
     let alpha = cluster.start(supervised(start_join), Snapshot::default());
     assert!(cluster.hosts[alpha].printed.contains("Join completed. Synced with 1 initial agents"));
     let states: Vec<_> = cluster.hosts[alpha].notified.iter().map(|(_, states)| states.clone()).collect();
@@ -76,7 +77,7 @@ fn the_start_is_over_when_the_start_join_has_worked() {
 #[test]
 fn a_start_that_fails_is_never_ready() {
     let join = vec!["nowhere".to_owned()];
-    let mut lab = Lab::new(supervised(Config { start_join: join, ..config() }));
+    let mut lab = Lab::new(supervised(Settings { start_join: join, ..config() }));
     let (id, ..) = lab.resolving.pop().expect("the name is looked up");
     // A reload does not end the start.
     lab.signal(Signal::Hangup);
@@ -130,7 +131,7 @@ fn the_watchdog_is_notified_twice_per_interval() {
 #[test]
 fn a_zero_watchdog_interval_does_not_keep_the_agent_busy() {
     let manager = ServiceManager { watchdog: Some(Duration::from_micros(1)) };
-    let mut lab = Lab::new(Config { service_manager: Some(manager), ..config() });
+    let mut lab = Lab::new(Settings { service_manager: Some(manager), ..config() });
     notifications(&mut lab);
     lab.pass(Duration::from_secs(1));
     assert_eq!(lab.notified.len(), 100);
@@ -166,7 +167,7 @@ fn two_reloads_are_ready_when_both_are_done() {
 
 #[test]
 fn tags_that_are_changed_belong_to_the_reload() {
-    let mut lab = Lab::new(supervised(Config { tags_file: Some("tags.json".into()), ..config() }));
+    let mut lab = Lab::new(supervised(Settings { tags_file: Some("tags.json".into()), ..config() }));
     notifications(&mut lab);
     let files = [ConfigFile { path: "a.json".to_owned(), bytes: br#"{"tags": {"dc": "east"}}"#.to_vec() }];
     for saved in [Err("open tags.json: read-only file system"), Ok(())] {

@@ -1,8 +1,9 @@
 //! SIGHUP: the agent reads its configuration again.
 
 use crate::lab::{Lab, config, contains};
-use villein_agent::config::settings::{self, Merged};
-use villein_agent::config::{Config, File, Sources};
+use villein_agent::config::{File, Sources};
+use villein_agent::internal::config::setup::Setup;
+use villein_agent::internal::config::values;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ChildStatus, ConfigFile, Signal, Spawn};
 use villein_core::text::Text;
@@ -18,19 +19,21 @@ fn files(text: &str) -> Vec<ConfigFile> {
 }
 
 /// Settings as the start makes them from a file and the flags `-node=alpha -tag dc=east`.
-fn started_with(text: &str) -> Config {
+fn started_with(text: &str) -> Setup {
     let flags = File {
         node_name: Some(Text::from("alpha")),
         tags: vec![(Text::from("dc"), Text::from("east"))],
         ..File::default()
     };
-    let Merged { file, .. } = settings::merge(&files(text), &flags).expect("the file is right");
+    let mut sources = Sources { paths: vec![FILE.into()], flags, ..Sources::default() };
+    sources.read(&files(text)).expect("the file is right");
     let mut config = config();
-    config.node.tags = settings::tags(&file).expect("the tags are right");
-    config.handlers = settings::handlers(&file).expect("the handlers are right");
-    config.log_level = settings::log_level(&file).expect("the level is right");
-    config.sources = Sources { paths: vec![FILE.into()], flags, merged: file };
-    config
+    config.node.tags = values::tags(&sources.merged).expect("the tags are right");
+    config.dynamic.handlers = values::handlers(&sources.merged).expect("the handlers are right");
+    config.dynamic.log_level = values::log_level(&sources.merged).expect("the level is right");
+    let mut setup = Setup::from(config);
+    setup.sources = sources;
+    setup
 }
 
 /// Reloads this file. Returns the printed text without the two lines that every reload prints.
@@ -290,10 +293,10 @@ fn settings_that_would_fail_the_next_start_are_logged() {
 #[test]
 fn tags_of_a_tags_file_stay() {
     let mut config = started_with("{}");
-    config.tags_file = Some("tags.json".into());
+    config.settings.tags_file = Some("tags.json".into());
     config.sources.flags = File { tags_file: Some("tags.json".into()), ..File::default() };
     config.sources.merged = config.sources.flags.clone();
-    config.node.tags = [("kept".into(), "1".into())].into();
+    config.settings.node.tags = [("kept".into(), "1".into())].into();
     let mut lab = Lab::new(config);
     assert_eq!(reload(&mut lab, "{}"), "");
     let refused = "==> Failed to update tags: Tags config not allowed while using tag files";
@@ -305,7 +308,7 @@ fn tags_of_a_tags_file_stay() {
 fn tags_that_were_set_by_command_outlive_the_agent_until_the_configuration_changes_them() {
     let start = |text: &str, snapshot: &[u8]| {
         let mut config = started_with(text);
-        config.node.snapshot = true;
+        config.settings.node.snapshot = true;
         Lab::with_snapshot(config, snapshot)
     };
     let configured = r#"{"tags": {"role": "web", "rack": "4", "zone": "a"}}"#;
@@ -360,8 +363,8 @@ fn an_away_time_of_zero_counts() {
         ([r#"{"away_time": "5m"}"#, r#"{"away_time": "0"}"#], 0),
         ([r#"{"away_time": "1s"}"#, "{}"], 1_000_000_000),
     ] {
-        let Merged { file, .. } =
-            settings::merge(&texts.map(files).concat(), &File::default()).expect("they are right");
-        assert_eq!(file.away_time_ns, Some(nanos));
+        let mut sources = Sources::default();
+        sources.read(&texts.map(files).concat()).expect("they are right");
+        assert_eq!(sources.merged.away_time_ns, Some(nanos));
     }
 }

@@ -1,8 +1,14 @@
 //! States of a cluster, each with the text of `status` and the alerts that it must cause.
 
+use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::handlers;
-use villein_agent::config::{CheckSpec, Config, DutySpec, FileSpec, ServiceSpec};
+use villein_agent::config::File;
+use villein_agent::config::Settings;
+use villein_agent::internal::config::raw::RawCheck;
+use villein_agent::internal::config::raw::RawDuty;
+use villein_agent::internal::config::raw::RawFile;
+use villein_agent::internal::config::raw::RawService;
 use villein_agent::internal::io::Input;
 use villein_agent::io::{ChildStatus, ConfigFile, Printed, Service, Signal};
 use villein_core::crypto::{Key, Keyring};
@@ -19,12 +25,12 @@ pub(crate) const HOSTS: usize = 6;
 const KEYS: [&str; 2] = ["MDEyMzQ1Njc4OWFiY2RlZg==", "ZmVkY2JhOTg3NjU0MzIxMA=="];
 
 /// Six hosts, `web1` to `web6`, of which the last three stand in one rack.
-pub(crate) fn cluster(change: impl Fn(usize, &mut Config)) -> Cluster {
+pub(crate) fn cluster(change: impl Fn(usize, &mut Settings)) -> Cluster {
     let config = |at: usize| {
         let mut config = config_of(&format!("web{}", at + 1), at as u8 + 1);
         config.node.native = true;
         config.node.tags.insert("rack".into(), if at < 3 { "r1" } else { "r2" }.into());
-        config.surroundings.service = Some(Service { unit: "villein.service".to_owned(), is_of_user: false });
+        config.process_env.service = Some(Service { unit: "villein.service".to_owned(), is_of_user: false });
         change(at, &mut config);
         config
     };
@@ -75,13 +81,18 @@ pub(crate) fn drain(cluster: &mut Cluster, at: usize) {
 
 /// These hosts have a file whose check refuses it once the members change.
 fn with_files(hosts: &'static [usize]) -> Cluster {
-    let file = FileSpec {
+    let file = RawFile {
         path: Some("/etc/web.json".into()),
         format: Some("json".into()),
         reload: Some("reload".into()),
-        ..FileSpec::default()
+        ..RawFile::default()
     };
-    let cluster = cluster(|at, config| config.files.extend(hosts.contains(&at).then(|| file.clone())));
+    let cluster = cluster(|at, config| {
+        config.add_entries(File {
+            files: Vec::from_iter(hosts.contains(&at).then(|| file.clone())),
+            ..File::default()
+        })
+    });
     after(cluster, 150, |cluster| {
         cluster.env.failing.insert("reload".to_owned());
         send(
@@ -93,28 +104,37 @@ fn with_files(hosts: &'static [usize]) -> Cluster {
 }
 
 pub(crate) fn with_check() -> Cluster {
-    let check = CheckSpec {
+    let check = RawCheck {
         name: Some("disk".into()),
         command: Some("df".into()),
         failures: Some(1),
-        ..CheckSpec::default()
+        ..RawCheck::default()
     };
-    let cluster = cluster(|at, config| config.checks.extend((at == 1).then(|| check.clone())));
+    let cluster = cluster(|at, config| {
+        config
+            .add_entries(File { checks: Vec::from_iter((at == 1).then(|| check.clone())), ..File::default() })
+    });
     after(cluster, 135, |cluster| cluster.env.failing.extend(["df".to_owned()]))
 }
 
 /// `web2` and `web3` offer the service `shop`, and `web4` has a file for the service with this name, if there is one.
 fn with_shop(file_for: Option<&str>) -> Cluster {
-    let shop = ServiceSpec { name: Some("shop".into()), port: Some(80), ..ServiceSpec::default() };
-    let file = |service: &str| FileSpec {
+    let shop = RawService { name: Some("shop".into()), port: Some(80), ..RawService::default() };
+    let file = |service: &str| RawFile {
         path: Some("/etc/shop.json".into()),
         format: Some("json".into()),
         service: Some(service.into()),
-        ..FileSpec::default()
+        ..RawFile::default()
     };
     let cluster = cluster(|at, config| {
-        config.services.extend([1, 2].contains(&at).then(|| shop.clone()));
-        config.files.extend(file_for.filter(|_| at == 3).map(file));
+        config.add_entries(File {
+            services: Vec::from_iter([1, 2].contains(&at).then(|| shop.clone())),
+            ..File::default()
+        });
+        config.add_entries(File {
+            files: Vec::from_iter(file_for.filter(|_| at == 3).map(file)),
+            ..File::default()
+        });
     });
     after(cluster, 20, |all| (1..3).for_each(|at| _ = all.hosts[at].ports.insert(80, "0.0.0.0\n")))
 }
@@ -157,7 +177,7 @@ fn shop_leaves(file_for: Option<&str>, seconds: u32) -> Cluster {
 
 fn with_handler() -> Cluster {
     let cluster = cluster(|at, config| {
-        config.handlers = handlers(if at == 2 { &["user=TOKEN=x deploy now"] } else { &[] });
+        config.dynamic.handlers = handlers(if at == 2 { &["user=TOKEN=x deploy now"] } else { &[] });
     });
     after(cluster, 150, |cluster| {
         cluster.env.failing.insert("TOKEN=x deploy now".to_owned());
@@ -169,9 +189,12 @@ fn with_handler() -> Cluster {
 fn with_voters(voters: [&str; 3]) -> Cluster {
     cluster(|at, config| {
         config.lease_voters = voters.map(Into::into).into();
-        config.sources.merged.snapshot_path = Some("/snapshot".into());
-        let vip = DutySpec { name: Some("vip".into()), run: Some("hold".into()), ..DutySpec::default() };
-        config.duties.extend([1, 2].contains(&at).then_some(vip));
+        config.snapshot_path = Some("/snapshot".into());
+        let vip = RawDuty { name: Some("vip".into()), run: Some("hold".into()), ..RawDuty::default() };
+        config.add_entries(File {
+            duties: Vec::from_iter([1, 2].contains(&at).then_some(vip)),
+            ..File::default()
+        });
     })
 }
 
@@ -193,7 +216,7 @@ fn with_new_key(has_keyring_file: bool) -> Cluster {
         config.keyring_file = has_keyring_file.then(|| "/keyring".into());
         let key = Key::from_bytes(b"0123456789abcdef").expect("it has the length of one");
         config.node.keyring = Keyring::new(key, []).ok();
-        config.sources.merged.encrypt_key = (at < 2).then(|| KEYS[0].as_bytes().to_vec().into());
+        config.dynamic.configured_key = Key::from_base64(KEYS[0]).ok().filter(|_| at < 2);
     });
     let key = || request::Key { key: KEYS[1].into() };
     let cluster = after(cluster, 5, |cluster| send(cluster, 0, &Request::InstallKey(key())));

@@ -1,11 +1,13 @@
-//! What `replay` says of the recordings of earlier releases.
+//! The recordings of earlier releases, and what `replay` says of them.
 
 use crate::support::{Program, run};
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use villein_agent::recording::{Ending, Entry, Header, Reader, Scribe};
 
 /// Each release, with the path of its recording and the number of inputs.
-const RECORDINGS: [(&str, &str, u32); 8] = [
+const RECORDINGS: [(&str, &str, u64); 8] = [
     ("0.1.0", "recording", 199),
     ("0.2.0", "0.2.0/recording", 266),
     ("0.3.0", "0.3.0/recording", 326),
@@ -16,22 +18,69 @@ const RECORDINGS: [(&str, &str, u32); 8] = [
     ("0.8.0", "0.8.0/rel1/recording", 6667),
 ];
 
+fn path_of(recording: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(recording)
+}
+
+/// All inputs of a recording, each with its time, and how it ends.
+fn contents(bytes: &[u8]) -> (Header<'_>, Vec<Entry<'_>>, Ending) {
+    let (header, mut reader) = Reader::open(bytes).expect("it is a recording");
+    let mut entries = Vec::new();
+    loop {
+        match reader.entry() {
+            Ok(entry) => entries.push(entry),
+            Err((_, ending)) => return (header, entries, ending),
+        }
+    }
+}
+
 #[test]
-fn earlier_recording_is_read_to_its_end_and_names_its_release() {
+fn earlier_recording_opens_whole_and_survives_the_current_format() {
     for (release, path, inputs) in RECORDINGS {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(path);
-        let printed = run(Command::new(Program::Villein.path()).arg("replay").arg(path));
+        let stored = fs::read(path_of(path)).expect("it is checked in");
+        let (header, entries, ending) = contents(&stored);
+        assert!(!matches!(ending, Ending::Damaged(..)), "{release}: {ending:?}");
+        assert_eq!(
+            (&*header.build.version, entries.last().map(|entry| entry.number)),
+            (release, Some(inputs))
+        );
+
+        let (scribe, mut rewritten) = (Scribe::default(), Vec::new());
+        Scribe::begin(&header, &mut rewritten);
+        for entry in &entries {
+            scribe.put_input(entry.clock, &entry.input, &mut rewritten);
+        }
+        let (header_again, entries_again, _) = contents(&rewritten);
+        let shown = |entries: &[Entry<'_>]| -> Vec<String> {
+            entries.iter().map(|entry| format!("{:?} {:?}", entry.clock, entry.input)).collect()
+        };
+        assert_eq!(shown(&entries_again), shown(&entries), "{release}");
+        let [setup, setup_again] = [header, header_again].map(|header| header.config.setup().expect(release));
+        assert_eq!(setup_again.sources, setup.sources, "{release}");
+    }
+}
+
+#[test]
+fn replay_of_earlier_recording_ends_at_its_divergence_and_names_its_release() {
+    for (release, path, inputs) in RECORDINGS {
+        let printed = run(Command::new(Program::Villein.path()).arg("replay").arg(path_of(path)));
         assert_eq!((printed.status, &*printed.stderr), (Some(1), ""), "{release}");
 
         let (before, after) = printed.stdout.split_once("diverges from the recording").expect(release);
-        assert!(before.contains("Node name: 'rel1'") && !before.contains("faithful"), "{before}");
+        assert!(
+            before.contains("Node name: 'rel1'") && before.contains(&format!("Inputs: {inputs}\n")),
+            "{before}"
+        );
         for part in [
-            "From here on, the output is not faithful",
-            &format!("==> Replayed {inputs} inputs"),
             "==> The replay first diverged at input ",
             &format!("For a faithful replay, use villein {release} "),
         ] {
             assert!(after.contains(part), "{part:?} is missing in {after}");
         }
+        // Only log lines and events begin in the first column.
+        assert!(
+            after.lines().skip(1).all(|line| line.starts_with(' ') || line.starts_with("==> ")),
+            "{after}"
+        );
     }
 }

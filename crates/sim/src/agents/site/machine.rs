@@ -27,7 +27,6 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use villein_agent::Agent;
 use villein_agent::config::{self, HostFacts};
-use villein_agent::internal::agent::new_extended;
 use villein_agent::internal::config::enrollment::Enrollment;
 use villein_agent::internal::config::setup::{RawSources, Setup};
 use villein_agent::internal::config::values;
@@ -354,7 +353,7 @@ impl Machine {
         }
         let setup =
             Setup::new(sources, facts, Some(u64::from(self.index) + 1)).expect("the configuration is valid");
-        new_extended(setup, seed, Snapshot::parse(snapshot, true), now)
+        Agent::new(setup, seed, Snapshot::parse(snapshot, true), now)
     }
 
     fn keyring(&self, file: Option<&Text>) -> Keyring {

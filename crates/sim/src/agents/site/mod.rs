@@ -383,7 +383,6 @@ impl<'a> SiteWorld<'a> {
         self.replace_agent(id, agent);
         let service = Some(io::Service { unit: operations::UNIT.to_owned(), is_of_user: false });
         let run_files = machine::RUN_FILES.into();
-        self.give(id, Input::Enable);
         self.give(id, Input::Surroundings(ProcessEnv { boot, run_files, service, is_first: false }));
         self.give(id, Input::Boottime { ahead: Duration::ZERO });
         self.give(id, Input::Started);

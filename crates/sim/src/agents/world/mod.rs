@@ -22,8 +22,8 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
-use villein_agent::internal::agent::{begin, store_log};
-use villein_agent::internal::io::{Action, Input, SyncTarget, all_actions};
+use villein_agent::internal::agent::store_log;
+use villein_agent::internal::io::{Action, Input, SyncTarget};
 use villein_agent::io::{ChildId, ChildStatus, Clock, Conn, ConnEvent, Contents, FileOp, Outbox, Socket};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
@@ -429,11 +429,11 @@ impl<E: Environment> World<E> {
         run.busy = (clock.now, if run.busy.0 == clock.now { run.busy.1 + 1 } else { 0 });
         assert!(run.busy.1 < SPIN, "the agent of host {} spins", id.index());
         self.inputs += 1;
-        begin(agent, clock, input.clone(), &mut out);
+        agent.begin(clock, input.clone(), &mut out);
         agent.finish(&mut out);
         self.schedule_tick(id);
         E::observe(self, id, input, &out);
-        for action in all_actions(&out) {
+        for action in out.actions() {
             assert_eq!(self.hosts[id.index()].exit, None, "nothing follows an exit: {action:?}");
             E::perform(self, id, action);
         }

@@ -7,10 +7,6 @@ use super::group;
 use crate::config::enrollment::Enrollment;
 use crate::cx::host_records;
 use crate::features::duties::guard::protocol::{self, EndedTerm, GuardOrder, GuardSettings, GuardStatus};
-use crate::io::inner::{Tail, added};
-use crate::io::secret_files::{ExposedFiles, SecretFiles};
-use crate::io::tls::{TlsFiles, TlsOutcome};
-use crate::io::{FileContents, FileId};
 use crate::model::alerts::{Alert, AlertId, Details, End, Exchange, Ledger, News, Shared, State};
 use crate::model::exposure::{Exposure, Kind};
 use crate::model::https;
@@ -27,7 +23,6 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use std::fmt::Debug;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
 use std::sync::Arc;
 use villein_core::internal::catalog::List;
 use villein_core::member::{Status, Tags};
@@ -276,46 +271,6 @@ fn guard_settings_and_status_decode_and_keep_their_fields() {
     );
     assert_json_is_released(released, &status);
     assert!(status.supports(&settings));
-}
-
-#[test]
-fn added_inputs_decode_and_are_recorded_unchanged() {
-    let loaded = |outcome| added::Input::TlsLoaded { address: ":7381".into(), outcome };
-    let exposed =
-        ExposedFiles { id: 11, readable: vec![b"a".to_vec()], failed: vec![(b"b".to_vec(), "why".into())] };
-    let inputs = [
-        ("tls-loaded", loaded(TlsOutcome::Loaded)),
-        ("tls-unchanged", loaded(TlsOutcome::Unchanged)),
-        ("tls-outdated", loaded(TlsOutcome::Outdated("why".into()))),
-        ("tls-unavailable", loaded(TlsOutcome::Unavailable("why".into()))),
-        ("exposed", added::Input::Exposed(Box::new(exposed))),
-    ];
-    for (name, input) in inputs {
-        let bytes = pinned(name, &encode(&input));
-        let decoded: added::Input<'_> = postcard::from_bytes(&bytes).expect("it is an input");
-        assert_eq!(format!("{decoded:?}"), format!("{input:?}"));
-    }
-}
-
-/// A recording has only the digest of the actions, so nothing decodes them.
-#[test]
-fn added_actions_are_digested_unchanged() {
-    let tail = Tail { offset: 12, bytes: FileContents(b"tail".to_vec()), is_durable: true };
-    pinned(
-        "append-file",
-        &encode(&added::Action::AppendFile { id: FileId(11), path: Path::new("a"), tail: &tail }),
-    );
-
-    let tls = TlsFiles {
-        address: ":7381".into(),
-        cert_file: "cert".into(),
-        key_file: "key".into(),
-        client_ca_file: Some("ca".into()),
-    };
-    pinned("load-tls", &encode(&added::Action::LoadTls(&tls)));
-
-    let secrets = SecretFiles { id: 13, config: vec![b"a".to_vec()], private: vec![b"b".to_vec()] };
-    pinned("find-exposed", &encode(&added::Action::FindExposed(&secrets)));
 }
 
 /// A file with the hosts `a`, `b` and `c`. Its amendment replaces the entry of `b`, and removes that of `c`.

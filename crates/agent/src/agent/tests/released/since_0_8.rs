@@ -10,12 +10,7 @@ use crate::features::duties::guard::protocol::{self, GuardOrder, GuardStatus};
 use crate::features::duties::standbys;
 use crate::features::files::wanted_services::{self, Supply};
 use crate::internal::records::{catalog_file, departures};
-use crate::io::inner::{Overwrite, SyncTarget, added};
-use crate::io::mounts::{CopyState, FoundMounts, MountGap, MountedCopy};
-use crate::io::preflight::{AddressObstacle, Preflight, PreflightRequest, SettingError};
-use crate::io::secret_files::{ExposedFiles, InspectedFiles};
 use crate::io::tls::Validity;
-use crate::io::{ChildId, ConfigFile, FileContents, FileId, GrpcCall, UrlProbe};
 use crate::model::encryption::{EncryptedPrefixes, Mode, Prefix, ValueKey};
 use crate::model::exposure::{Exposure, Kind};
 use crate::model::marker::{CheckStage, Marker};
@@ -32,7 +27,6 @@ use villein_core::internal::catalog::List;
 use villein_core::internal::store::kv::{Op, Verb};
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_core::time::Duration;
 
 /// One message in each line: its name, a space, and its bytes in hexadecimal.
 const MESSAGES: &str = include_str!("../../../../tests/golden/messages-0.8.0");
@@ -167,89 +161,6 @@ fn guard_ping_and_status_decode_and_keep_their_fields() {
         r#""passes":13,"certificate":{"not_before":-11,"not_after":12}}"#,
     );
     assert_json_is_released(released, &status);
-}
-
-fn config_file() -> ConfigFile {
-    ConfigFile { path: "agent.json".into(), bytes: b"{}".to_vec() }
-}
-
-#[test]
-fn added_inputs_decode_and_are_recorded_unchanged() {
-    let mounts = |gap| {
-        let copy = |state| MountedCopy { path: b"a".to_vec(), holder: "container lb".into(), state };
-        let copies = [CopyState::Attached, CopyState::Detached, CopyState::Outdated].map(copy).into();
-        added::Input::Mounts(Box::new(FoundMounts { copies, gap: Some(gap) }))
-    };
-    let obstacle = AddressObstacle {
-        duty: b"www".to_vec(),
-        why: "why".into(),
-        is_held_by_other: true,
-        was_blocked: false,
-    };
-    let preflight = Preflight {
-        files: vec![config_file()],
-        errors: vec![SettingError { key: "key".into(), text: "text".into(), is_fatal: true }],
-        warnings: vec!["warning".into()],
-        log_lines: vec!["line".into()],
-        obstacles: vec![obstacle],
-    };
-    let exposed = ExposedFiles { id: 13, readable: vec![b"a".to_vec()], failed: Vec::new() };
-
-    let inputs = [
-        ("synced-snapshot", added::Input::Synced(SyncTarget::Snapshot)),
-        ("synced-events", added::Input::Synced(SyncTarget::Events)),
-        ("mounts-hidden", mounts(MountGap::HiddenProcesses)),
-        ("mounts-too-many", mounts(MountGap::TooMany)),
-        ("preflighted", added::Input::Preflighted(Box::new(Ok(preflight)))),
-        ("preflight-failed", added::Input::Preflighted(Box::new(Err("why".into())))),
-        (
-            "listener-certificate",
-            added::Input::ListenerCertificate { address: ":7381".into(), dates: VALIDITY },
-        ),
-        ("probe-certificate", added::Input::ProbeCertificate { id: ChildId(13), validity: VALIDITY }),
-        (
-            "inspected",
-            added::Input::Inspected(Box::new(InspectedFiles { exposed, writable: vec![b"b".to_vec()] })),
-        ),
-    ];
-    for (name, input) in inputs {
-        let bytes = pinned(name, &encode(&input));
-        let decoded: added::Input<'_> = postcard::from_bytes(&bytes).expect("it is an input");
-        assert_eq!(format!("{decoded:?}"), format!("{input:?}"));
-    }
-}
-
-/// A recording has only the digest of the actions, so nothing decodes them.
-#[test]
-fn added_actions_are_digested_unchanged() {
-    pinned("sync", &encode(&added::Action::Sync(SyncTarget::Events)));
-    pinned("find-mounts", &encode(&added::Action::FindMounts(&[b"a".to_vec()])));
-
-    let change =
-        Overwrite { old: FileContents(b"old".to_vec()), new: FileContents(b"new".to_vec()), is_owned: true };
-    pinned(
-        "overwrite-file",
-        &encode(&added::Action::OverwriteFile { id: FileId(11), path: Path::new("a"), change: &change }),
-    );
-
-    let request =
-        PreflightRequest { paths: vec![b"a".to_vec()], is_staged: true, current: vec![config_file()] };
-    pinned("preflight", &encode(&added::Action::Preflight(&request)));
-
-    let probe = UrlProbe {
-        hosts: vec!["b".into()],
-        port: 443,
-        tls_name: Some("name".into()),
-        tls_skip_verify: false,
-        request: "request".into(),
-        avoids_link_local: false,
-        longest: Duration::from_secs(12),
-        reads_greeting: true,
-        reports_body: false,
-        expected_text: "text".into(),
-        grpc: Some(GrpcCall { authority: "b:443".into(), service: "service".into() }),
-    };
-    pinned("probe-url", &encode(&added::Action::ProbeUrl { id: ChildId(13), probe: &probe }));
 }
 
 /// With other hashes, a host that boots alone after its upgrade would hold all its files.

@@ -188,19 +188,8 @@ pub enum HandlerSpec {
         queue: Option<i64>,
         /// Number of scripts of this handler that may run at once.
         concurrency: Option<i64>,
-    },
-    /// The same with `"again": true`.
-    Repeatable {
-        /// As in [`Fields`](HandlerSpec::Fields), like all others.
-        filter: Text,
-        /// Command line.
-        command: Text,
-        /// Time limit.
-        timeout: Option<Text>,
-        /// Number of events that may wait.
-        queue: Option<i64>,
-        /// Number of scripts that may run at once.
-        concurrency: Option<i64>,
+        /// Whether an interrupted script runs again.
+        again: bool,
     },
 }
 
@@ -275,10 +264,9 @@ impl Handler {
     pub fn from_spec(spec: &HandlerSpec) -> Result<Handler, HandlerError> {
         match spec {
             HandlerSpec::Line(line) => Handler::parse(line),
-            HandlerSpec::Fields { filter, command, timeout, queue, concurrency }
-            | HandlerSpec::Repeatable { filter, command, timeout, queue, concurrency } => {
+            HandlerSpec::Fields { filter, command, timeout, queue, concurrency, again } => {
                 let timeout = timeout.as_ref().map(Text::to_string);
-                let again = matches!(spec, HandlerSpec::Repeatable { .. }).then_some(true);
+                let again = again.then_some(true);
                 let options = Options { timeout, queue: *queue, concurrency: *concurrency, again };
                 Handler::new(filter, command, &options, FORM_IN_FILES)
             }
@@ -593,6 +581,7 @@ mod tests {
             timeout: timeout.map(Text::from),
             queue,
             concurrency: None,
+            again: false,
         };
         for (spec, line) in [
             (fields("", None, None), "*=x.sh --b=c"),

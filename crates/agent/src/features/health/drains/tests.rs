@@ -42,7 +42,7 @@ impl Host {
         boot.clone_into(&mut settings.process_env.boot);
         let restored = Restored { drained: stored.into(), ..Restored::default() };
         let health = Health::new(&mut settings, &restored, Instant::ORIGIN);
-        let mut host = Host { health, test: TestCx::of(settings), file };
+        let mut host = Host { health, test: TestCx::new(settings), file };
         host.test.clock.unix_seconds = today;
         host.give(Input::BootKnown);
         host.give(Input::ProcessStarted);

@@ -6,8 +6,7 @@ use crate::cx::effect::Effect;
 use crate::cx::effect::ListPart;
 use crate::features::instances::Input;
 use crate::features::instances::tests::Host;
-use crate::io::inner::Action;
-use crate::io::outbox::all_actions;
+use crate::io::Action;
 use crate::limits::DOCKER_LISTING;
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -84,7 +83,7 @@ impl Site {
     /// Answers all requests.
     fn serve(&mut self) {
         loop {
-            let open = all_actions(&self.host.test.out).find_map(|action| match action {
+            let open = self.host.test.out.actions().find_map(|action| match action {
                 Action::UnixRequest { id, request, .. } if id > self.answered => {
                     Some((id, request.split(' ').nth(1)?.to_owned()))
                 }
@@ -534,7 +533,7 @@ fn podman_stop_is_no_crash() {
         let mut site = Site { ping_header: version, ..Site::web() };
         assert_eq!(!site.run(&format!("agent:1 {steps}")).is_empty(), remains, "{version} {steps}");
         let is_versioned = |action| matches!(action, Action::UnixRequest { request, .. } if request.starts_with("GET /v1.45/containers"));
-        assert!(all_actions(&site.host.test.out).any(is_versioned));
+        assert!(site.host.test.out.actions().any(is_versioned));
     }
 }
 
