@@ -1,7 +1,7 @@
 //! The completion scripts in real shells. A stand-in for the binary records its arguments, and prints names.
 
 use super::are_installed;
-use std::env;
+use std::{env, fs};
 use std::path::Path;
 use std::process::Command;
 use villein_dist::{Tree, completions, output};
