@@ -44,7 +44,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
 ];
 
 /// Modules that export the items of all layers.
-const FACADES: [&str; 3] = ["lib", "compat", "internal"];
+const FACADES: [&str; 2] = ["lib", "internal"];
 
 /// The layer whose directories do not import each other.
 const FEATURES: &str = "features";
@@ -213,9 +213,7 @@ mod tests {
 
     #[test]
     fn upward_imports_through_facades_are_found() {
-        for code in
-            ["use crate::Agent;", "use crate::internal::ops::status;", "use crate::compat::paths::guard;"]
-        {
+        for code in ["use crate::Agent;", "use crate::internal::ops::status;"] {
             assert_eq!(problems("agent/src/io/mod.rs", code).len(), 1, "{code}");
         }
         assert_eq!(problems("agent/src/loose.rs", "").len(), 1);

@@ -41,11 +41,10 @@ const LEFTOVERS: &[&str] =
     &["todo!(", "unimplemented!(", "dbg!(", "FIXME", "TODO", "XXX", "#[ignore", "#[allow("];
 
 /// The files that may name the tag `villein_out`. All others ask `OutOfService`, so that its sentence has one parser.
-const OUT_OF_SERVICE_TAG: [&str; 9] = [
+const OUT_OF_SERVICE_TAG: [&str; 8] = [
     "crates/agent/src/model/out_of_service.rs",
-    // These define it, export it, and write it.
+    // These define it and write it.
     "crates/agent/src/model/tags.rs",
-    "crates/agent/src/compat/paths.rs",
     "crates/agent/src/features/health/mod.rs",
     "crates/agent/src/features/health/announcement.rs",
     // These refuse it as an operator's tag.

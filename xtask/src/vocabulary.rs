@@ -1,7 +1,7 @@
 //! Finds names of items and tests that use a private word where the field has a usual one.
 //!
-//! Released names cannot change, and a few words also have an ordinary meaning, so some matches remain. Invariant: their
-//! number only falls.
+//! Some names mirror documented values, and a few words also have an ordinary meaning, so some matches remain. Invariant:
+//! their number only falls.
 
 use std::cmp::Reverse;
 use std::time::SystemTime;
@@ -53,11 +53,8 @@ const ITEM_KEYWORDS: [&str; 7] = ["const", "enum", "fn", "mod", "struct", "trait
 pub(crate) struct Names(Vec<(SystemTime, String)>);
 
 impl Names {
-    /// Searches one source file. Files that exist to keep released names are exempt.
+    /// Searches one source file.
     pub(crate) fn search(&mut self, file: &str, text: &str, modified: SystemTime) {
-        if file.contains("compat") {
-            return;
-        }
         let mut is_test = false;
         for (number, line) in (1..).zip(text.lines().map(str::trim_start)) {
             is_test |= line == "#[test]" || line == "#[tokio::test]";
@@ -139,7 +136,6 @@ mod tests {
             "a.rs:3: ALARM_DELAY: for 'alarm', write alert",
         ];
         assert_eq!(found("a.rs", text), expected);
-        assert_eq!(found("src/compat.rs", text), [""; 0]);
     }
 
     #[test]
