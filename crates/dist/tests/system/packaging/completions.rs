@@ -46,13 +46,13 @@ fn assert_offers_names(shell: &str, arguments: &[&str]) {
         ("villein help w", "help|w|", "web1"),
         ("villein status -format=j", "", "son"),
     ] {
-        let shown = complete(shell, arguments, line, &dir);
+        let shown = complete(shell, arguments, line, dir);
         assert!(shown.contains(offered), "{shell}: {line}: {shown}");
         let recorded = fs::read_to_string(dir.join("asked")).unwrap_or_default();
         assert!(recorded.ends_with(asked), "{shell}: {line}: {recorded}");
     }
 
-    let shown = complete(shell, arguments, "villein status -rpc-addr=dead ", &dir);
+    let shown = complete(shell, arguments, "villein status -rpc-addr=dead ", dir);
     assert!(!shown.contains("web1") && !shown.contains("villein.fish"), "{shell}: {shown}");
     assert!(!dir.join("evaluated").exists(), "{shell}");
 }

@@ -42,7 +42,7 @@ fn replaced_file_keeps_exactly_its_xattrs() {
     let mode = fs::metadata(&marked).expect("it exists").permissions().mode() & 0o7777;
     assert_eq!((get(&marked, ACL), mode), (Ok(acl()), 0o660));
     assert_eq!(get(&marked, "user.note"), Ok(b"mine".to_vec()));
-    set(&dir, "system.posix_acl_default", &acl()).expect("there are ACLs");
+    set(dir, "system.posix_acl_default", &acl()).expect("there are ACLs");
     assert_eq!(save(&plain, b"new"), Ok(()));
     assert_eq!(get(&plain, ACL), Err(Errno::NODATA));
 }
