@@ -35,15 +35,13 @@ pub use self::render::RenderArgs;
 pub(crate) use self::voters::{InitArgs, VotersArgs};
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
-use std::sync::LazyLock;
 use villein_agent::internal::config::lint::command::quoted;
 use villein_core::character::{plain, remedy};
 use villein_core::text::{Secret, Text};
 
-#[doc(hidden)] // Its path in release 0.1.0.
-pub use crate::flags::AgentArgs;
+use crate::flags::AgentArgs;
 use crate::govalue::text;
 use crate::help;
 use crate::mistyped::is_key;
@@ -51,170 +49,123 @@ use crate::mistyped::is_key;
 /// Name of the binary. Help texts use the name that it was invoked as.
 pub const PROGRAM: &str = "villein";
 
-/// Defines an enum of commands, each with a help text, its flags, and a name.
+/// Defines [`Invocation`]: each command with a help text, its flags, and a name.
 macro_rules! commands {
-    ($(#[$about_enum:meta])* $visibility:vis enum $enum:ident { $(#[doc = $about:literal] $variant:ident $(($args:ty))? = $name:literal,)+ }) => {
-        $(#[$about_enum])*
+    ($(#[doc = $about:literal] $variant:ident $(($args:ty))? = $name:literal,)+) => {
+        /// Command with its flags and arguments.
         #[derive(Debug)]
-        $visibility enum $enum {
+        pub(crate) enum Invocation {
             $(#[doc = $about] $variant $(($args))?,)+
         }
 
-        impl $enum {
-            const NAMES: &[&str] = &[$($name),+];
-
-            fn command(name: &str) -> Option<Command> {
-                let (command, about) = match name {
-                    $($name => {
-                        let command = Command::new($name);
-                        $(let command = <$args>::augment_args(command);)?
-                        (command, $about)
-                    })+
-                    _ => return None,
-                };
-                Some(command.about(about.trim_start()).disable_help_flag(true).args_override_self(true))
-            }
-
-            fn read(name: &str, matches: &ArgMatches) -> Result<$enum, clap::Error> {
+        impl Invocation {
+            /// Reads the flags that clap found for this command.
+            pub(crate) fn read(name: &str, matches: &ArgMatches) -> Result<Invocation, clap::Error> {
                 match name {
-                    $($name => Ok($enum::$variant $((<$args>::from_arg_matches(matches)?))?),)+
+                    $($name => Ok(Invocation::$variant $((<$args>::from_arg_matches(matches)?))?),)+
                     _ => unreachable!("no command is called {name}"),
                 }
             }
         }
+
+        /// Names of all commands, sorted.
+        pub(crate) const NAMES: &[&str] = &[$($name),+];
+
+        /// Definition of one command; `None` if there is none with this name. Only this definition is made, which saves
+        /// the time and memory for those of the other commands.
+        pub(crate) fn command(name: &str) -> Option<Command> {
+            let (command, about) = match name {
+                $($name => {
+                    let command = Command::new($name);
+                    $(let command = <$args>::augment_args(command);)?
+                    (command, $about)
+                })+
+                _ => return None,
+            };
+            Some(command.about(about.trim_start()).disable_help_flag(true).args_override_self(true))
+        }
     };
 }
 
-/// Any command with its flags and arguments.
-#[derive(Debug)]
-pub(crate) enum AnyInvocation {
-    Released(Invocation),
-    Added(Added),
-}
-
-impl AnyInvocation {
-    /// Reads the flags that clap found for this command.
-    pub(crate) fn read(name: &str, matches: &ArgMatches) -> Result<AnyInvocation, clap::Error> {
-        if Added::NAMES.contains(&name) {
-            return Added::read(name, matches).map(AnyInvocation::Added);
-        }
-
-        let mut invocation = Invocation::read(name, matches)?;
-        if let Invocation::Doctor(args) = &mut invocation {
-            args.security = matches.get_one("security") == Some(&true);
-        }
-        Ok(AnyInvocation::Released(invocation))
-    }
-}
-
-/// Names of all commands, sorted.
-pub(crate) static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
-    let mut names = [Invocation::NAMES, Added::NAMES].concat();
-    names.sort_unstable();
-    names
-});
-
-/// Definition of one command; `None` if there is none with this name. Only this definition is made, which saves the time
-/// and memory for those of the other commands.
-pub(crate) fn command(name: &str) -> Option<Command> {
-    let command = Invocation::command(name).or_else(|| Added::command(name))?;
-    if name != "doctor" {
-        return Some(command);
-    }
-
-    // The frozen `Invocation` gives `status` and `why` the same type of arguments, and they lack this flag.
-    let help = "List what is exposed on each host instead; needs full access";
-    Some(command.arg(Arg::new("security").long("security").help(help).switch(false)))
-}
-
 commands! {
-    /// The commands that were added after release 0.3.0, which froze [`Invocation`].
-    pub(crate) enum Added {
-        /// Publish or roll out a Docker Compose project
-        Compose(ComposeArgs) = "compose",
-        /// Show the settings in effect, and where each comes from
-        Config(ConfigArgs) = "config",
-        /// Remove a registered service instance
-        Deregister(DeregisterArgs) = "deregister",
-        /// Replace a compromised key, and lock a stolen host out
-        Expel(ExpelArgs) = "expel",
-        /// Translate Consul's service files
-        FromConsul(FromConsulArgs) = "from-consul",
-        /// Set up the voters of a cluster, and print a join token
-        Init(InitArgs) = "init",
-        /// Read and write the key/value store
-        Kv(KvArgs) = "kv",
-        /// Send a test message through the handlers of problems
-        NotifyTest(NotifyTestArgs) = "notify-test",
-        /// Register a service instance on this host
-        Register(Box<RegisterArgs>) = "register",
-        /// Show what a configuration change does, and apply it
-        Reload(ReloadArgs) = "reload",
-        /// Print a join token for new hosts
-        Token(TokenArgs) = "token",
-        /// List, choose or recover the voters
-        Voters(VotersArgs) = "voters",
-    }
-}
-
-commands! {
-    /// Command with its flags and arguments.
-    pub enum Invocation {
-        /// Run an agent
-        Agent(Box<AgentArgs>) = "agent",
-        /// Diagnose cluster problems and suggest fixes
-        Doctor(AskArgs) = "doctor",
-        /// Take this host out of service for maintenance
-        Drain(DrainArgs) = "drain",
-        /// List duties and locks: leaders, standbys and voters
-        Duties(DutiesArgs) = "duties",
-        /// Send a custom event to the cluster
-        Event(EventArgs) = "event",
-        /// Run a command on other hosts
-        Exec(ExecArgs) = "exec",
-        /// Force a failed member into the "left" state
-        ForceLeave(ForceLeaveArgs) = "force-leave",
-        /// Show agent statistics
-        Info(InfoArgs) = "info",
-        /// Join the agent to a cluster
-        Join(JoinArgs) = "join",
-        /// Generate a new encryption key
-        Keygen = "keygen",
-        /// List, change or rotate the cluster's encryption keys
-        Keys(KeysArgs) = "keys",
-        /// Leave the cluster gracefully and stop the agent
-        Leave(LeaveArgs) = "leave",
-        /// Run a command under a cluster-wide lock
-        Lock(LockArgs) = "lock",
-        /// List the members of the cluster
-        Members(MembersArgs) = "members",
-        /// Stream the agent's log and events
-        Monitor(MonitorArgs) = "monitor",
-        /// Send a query to the cluster and print the responses
-        Query(QueryArgs) = "query",
-        /// Test whether every live member is reachable
-        Reachability(ReachabilityArgs) = "reachability",
-        /// Generate a file from a template or a built-in format
-        Render(RenderArgs) = "render",
-        /// Replay an agent's recording and show its log
-        Replay(ReplayArgs) = "replay",
-        /// Estimate the round-trip time between two members
-        Rtt(RttArgs) = "rtt",
-        /// List services and the health of their instances
-        Services(ServicesArgs) = "services",
-        /// Show cluster health
-        Status(AskArgs) = "status",
-        /// Change the tags of a running agent
-        Tags(TagsArgs) = "tags",
-        /// Check configuration files without starting an agent
-        Validate(ValidateArgs) = "validate",
-        /// Print the version
-        Version = "version",
-        /// Wait until enough members match a filter
-        Wait(WaitArgs) = "wait",
-        /// Explain why a member or a service failed, or a duty moved
-        Why(AskArgs) = "why",
-    }
+    /// Run an agent
+    Agent(Box<AgentArgs>) = "agent",
+    /// Publish or roll out a Docker Compose project
+    Compose(ComposeArgs) = "compose",
+    /// Show the settings in effect, and where each comes from
+    Config(ConfigArgs) = "config",
+    /// Remove a registered service instance
+    Deregister(DeregisterArgs) = "deregister",
+    /// Diagnose cluster problems and suggest fixes
+    Doctor(DoctorArgs) = "doctor",
+    /// Take this host out of service for maintenance
+    Drain(DrainArgs) = "drain",
+    /// List duties and locks: leaders, standbys and voters
+    Duties(DutiesArgs) = "duties",
+    /// Send a custom event to the cluster
+    Event(EventArgs) = "event",
+    /// Run a command on other hosts
+    Exec(ExecArgs) = "exec",
+    /// Replace a compromised key, and lock a stolen host out
+    Expel(ExpelArgs) = "expel",
+    /// Force a failed member into the "left" state
+    ForceLeave(ForceLeaveArgs) = "force-leave",
+    /// Translate Consul's service files
+    FromConsul(FromConsulArgs) = "from-consul",
+    /// Show agent statistics
+    Info(InfoArgs) = "info",
+    /// Set up the voters of a cluster, and print a join token
+    Init(InitArgs) = "init",
+    /// Join the agent to a cluster
+    Join(JoinArgs) = "join",
+    /// Generate a new encryption key
+    Keygen = "keygen",
+    /// List, change or rotate the cluster's encryption keys
+    Keys(KeysArgs) = "keys",
+    /// Read and write the key/value store
+    Kv(KvArgs) = "kv",
+    /// Leave the cluster gracefully and stop the agent
+    Leave(LeaveArgs) = "leave",
+    /// Run a command under a cluster-wide lock
+    Lock(LockArgs) = "lock",
+    /// List the members of the cluster
+    Members(MembersArgs) = "members",
+    /// Stream the agent's log and events
+    Monitor(MonitorArgs) = "monitor",
+    /// Send a test message through the handlers of problems
+    NotifyTest(NotifyTestArgs) = "notify-test",
+    /// Send a query to the cluster and print the responses
+    Query(QueryArgs) = "query",
+    /// Test whether every live member is reachable
+    Reachability(ReachabilityArgs) = "reachability",
+    /// Register a service instance on this host
+    Register(Box<RegisterArgs>) = "register",
+    /// Show what a configuration change does, and apply it
+    Reload(ReloadArgs) = "reload",
+    /// Generate a file from a template or a built-in format
+    Render(RenderArgs) = "render",
+    /// Replay an agent's recording and show its log
+    Replay(ReplayArgs) = "replay",
+    /// Estimate the round-trip time between two members
+    Rtt(RttArgs) = "rtt",
+    /// List services and the health of their instances
+    Services(ServicesArgs) = "services",
+    /// Show cluster health
+    Status(AskArgs) = "status",
+    /// Change the tags of a running agent
+    Tags(TagsArgs) = "tags",
+    /// Print a join token for new hosts
+    Token(TokenArgs) = "token",
+    /// Check configuration files without starting an agent
+    Validate(ValidateArgs) = "validate",
+    /// Print the version
+    Version = "version",
+    /// List, choose or recover the voters
+    Voters(VotersArgs) = "voters",
+    /// Wait until enough members match a filter
+    Wait(WaitArgs) = "wait",
+    /// Explain why a member or a service failed, or a duty moved
+    Why(AskArgs) = "why",
 }
 
 /// The agent's address and RPC token.
@@ -231,11 +182,9 @@ pub struct RpcArgs {
     pub rpc_auth: Option<Secret>,
 }
 
-/// Flags and arguments of `status`, `doctor` and `why`.
+/// Flags and arguments of `status` and `why`.
 #[derive(Args, Debug)]
 pub struct AskArgs {
-    #[arg(skip)]
-    pub(crate) security: bool,
     /// Output format: text or json (one object per line) [default: text]
     #[arg(long, text = "FORMAT", default_value = "text")]
     pub format: Text,
@@ -243,6 +192,16 @@ pub struct AskArgs {
     pub(crate) rpc: RpcArgs,
     #[arg(words = "[NODE|SERVICE|DUTY...]")]
     pub(crate) words: Vec<Text>,
+}
+
+/// Flags and arguments of `doctor`.
+#[derive(Args, Debug)]
+pub(crate) struct DoctorArgs {
+    #[command(flatten)]
+    pub(crate) ask: AskArgs,
+    /// List what is exposed on each host instead; needs full access
+    #[arg(long, switch = false)]
+    pub(crate) security: bool,
 }
 
 /// Flags of `notify-test`.
@@ -487,10 +446,7 @@ pub struct WaitArgs {
     #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
     /// Only count hosts with a healthy instance of this service. If repeated, each service needs -count hosts
-    #[arg(long, text = "NAME")]
-    pub service: Option<Text>,
-    /// All values of `-service`. The released field has only the last one.
-    #[arg(skip)]
+    #[arg(long = "service", text = "NAME")]
     pub(crate) services: Vec<Text>,
     /// How long to wait, such as 2m; 0 waits forever [default: 1m]
     #[arg(long = "timeout", time = "DURATION", default_value = "1m")]
@@ -560,6 +516,7 @@ mod tests {
     #[test]
     fn definitions_are_consistent() {
         program().debug_assert();
+        assert!(NAMES.is_sorted(), "{NAMES:?}");
     }
 
     #[test]

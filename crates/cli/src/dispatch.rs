@@ -14,7 +14,7 @@ use villein_agent::internal::model::service::ServiceName;
 
 use clap::{Arg, Command};
 
-use crate::args::{self, Added, AnyInvocation, Invocation};
+use crate::args::{self, Invocation};
 use crate::commands::{self, Failure, warn};
 use crate::goflags::{self, Fault};
 use crate::mistyped::TypographicFlag;
@@ -165,7 +165,7 @@ fn unknown(word: Option<&OsString>, persona: Persona) -> String {
     if let Some(hint) = habits::commands::hint(word, persona) {
         return format!("unknown command '{word}'. {hint}");
     }
-    match habits::misspelling_of(word, &args::NAMES) {
+    match habits::misspelling_of(word, args::NAMES) {
         Some(meant) => format!("unknown command '{word}'; did you mean {meant}?"),
         None => format!("unknown command '{word}'"),
     }
@@ -225,7 +225,7 @@ impl Shell {
             return print_requested(help::of_problem(&description).as_bytes());
         }
 
-        let is_command = habits::misspelling_of(word, &args::NAMES).is_some();
+        let is_command = habits::misspelling_of(word, args::NAMES).is_some();
         Ok(match habits::misspelling_of(word, &problem::codes()).filter(|_| !is_command) {
             Some(meant) => self.refuse(&format!("unknown problem code; did you mean {meant}?")),
             None => self.refuse(&unknown(Some(&word.into()), Persona::Villein)),
@@ -341,60 +341,47 @@ impl Shell {
         }
     }
 
-    fn perform(
-        &self,
-        invocation: AnyInvocation,
-        is_classic: bool,
-        out: &mut impl Write,
-    ) -> Result<u8, Failure> {
-        let invocation = match invocation {
-            AnyInvocation::Released(invocation) => invocation,
-            AnyInvocation::Added(added) => {
-                let outcome = match added {
-                    Added::Compose(args) => commands::compose::run(&args, out),
-                    Added::Config(args) => commands::config::run(&args, out),
-                    Added::Deregister(args) => commands::register::deregister(&args, out),
-                    Added::Expel(args) => commands::expel::run(&args, out),
-                    Added::NotifyTest(args) => commands::notify_test::run(&args, out),
-                    Added::FromConsul(args) => commands::from_consul::run(&args, out),
-                    Added::Init(args) => commands::voters::init(&args, out),
-                    Added::Kv(args) => commands::kv::run(&args, out),
-                    Added::Voters(args) => commands::voters::run(&args, out),
-                    Added::Register(args) => commands::register::register(&args, out),
-                    Added::Reload(args) => commands::reload::run(&args, out),
-                    Added::Token(args) => commands::token::run(&args, out),
-                };
-                return outcome.map(|()| 0);
-            }
-        };
+    fn perform(&self, invocation: Invocation, is_classic: bool, out: &mut impl Write) -> Result<u8, Failure> {
         match invocation {
             Invocation::Agent(flags) => return Ok(agent::run(&flags)),
+            Invocation::Compose(args) => commands::compose::run(&args, out),
+            Invocation::Config(args) => commands::config::run(&args, out),
+            Invocation::Deregister(args) => commands::register::deregister(&args, out),
             Invocation::Doctor(args) => commands::doctor::run(&args, Terminal::of_output(), out),
             Invocation::Drain(args) => commands::drain::run(&args, out),
             Invocation::Duties(args) => commands::duties::run(&args, self.persona(), out),
             Invocation::Event(args) => commands::event::run(&args, out),
             Invocation::Exec(args) => commands::exec::run(&args, Terminal::of_output(), out),
+            Invocation::Expel(args) => commands::expel::run(&args, out),
             Invocation::ForceLeave(args) => commands::force_leave::run(&args, self.persona()),
+            Invocation::FromConsul(args) => commands::from_consul::run(&args, out),
             Invocation::Info(args) => commands::info::run(&args, Terminal::of_output(), out),
+            Invocation::Init(args) => commands::voters::init(&args, out),
             Invocation::Join(args) => commands::join::run(&args, self.persona(), out),
             Invocation::Keygen => commands::keygen::run(out),
             Invocation::Keys(args) => commands::keys::run(&args, out),
+            Invocation::Kv(args) => commands::kv::run(&args, out),
             Invocation::Leave(args) => commands::leave::run(&args, out),
             Invocation::Lock(args) => commands::lock::run(&args),
             Invocation::Members(args) => {
                 commands::members::run(&args, Terminal::of_output(), is_classic, out)
             }
             Invocation::Monitor(args) => commands::monitor::run(&args, Terminal::of_output(), out),
+            Invocation::NotifyTest(args) => commands::notify_test::run(&args, out),
             Invocation::Query(args) => commands::query::run(&args, Terminal::of_output(), out),
             Invocation::Reachability(args) => commands::reachability::run(&args, Terminal::of_output(), out),
+            Invocation::Register(args) => commands::register::register(&args, out),
+            Invocation::Reload(args) => commands::reload::run(&args, out),
             Invocation::Render(args) => commands::render::run(&args, out),
             Invocation::Replay(args) => commands::replay::run(&args, out),
             Invocation::Rtt(args) => commands::rtt::run(&args, out),
             Invocation::Services(args) => commands::services::run(&args, Terminal::of_output(), out),
             Invocation::Status(args) => commands::status::run(&args, Terminal::of_output(), out),
             Invocation::Tags(args) => commands::tags::run(&args, out),
+            Invocation::Token(args) => commands::token::run(&args, out),
             Invocation::Validate(args) => commands::validate::run(&args, out),
             Invocation::Version => commands::version::run(out),
+            Invocation::Voters(args) => commands::voters::run(&args, out),
             Invocation::Wait(args) => commands::wait::run(&args, out),
             Invocation::Why(args) => commands::why::run(&args, Terminal::of_output(), out),
         }?;
@@ -426,7 +413,7 @@ impl Shell {
 }
 
 /// Parses the flags of a command and collects warnings. A command without flags ignores its arguments.
-fn parse(command: &str, words: &[OsString], persona: Persona) -> Result<(AnyInvocation, Vec<String>), Fault> {
+fn parse(command: &str, words: &[OsString], persona: Persona) -> Result<(Invocation, Vec<String>), Fault> {
     let definition = args::definition(command);
     let has_arguments = definition.get_arguments().next().is_some();
     if !has_arguments
@@ -441,7 +428,7 @@ fn parse(command: &str, words: &[OsString], persona: Persona) -> Result<(AnyInvo
     let mut invocation = definition
         .no_binary_name(true)
         .try_get_matches_from(&rewritten.words)
-        .and_then(|matches| AnyInvocation::read(command, &matches))
+        .and_then(|matches| Invocation::read(command, &matches))
         .map_err(|error| match govalue::diagnostic(&error) {
             Some(message) => Fault::Diagnostic(message.as_bytes().to_vec()),
             None => Fault::Refused(error.to_string().trim_end().to_owned()),
@@ -452,20 +439,19 @@ fn parse(command: &str, words: &[OsString], persona: Persona) -> Result<(AnyInvo
     let of_words = extra_args::lint(command, words, &rewritten, Terminal::is_watched(), persona)
         .map_err(Fault::Refused)?;
     let of_choice = member_filter::lint(command, &rewritten).map_err(Fault::Refused)?;
-    if let AnyInvocation::Released(
-        Invocation::Drain(args::DrainArgs { services, .. })
-        | Invocation::Exec(args::ExecArgs { services, .. })
-        | Invocation::Render(args::RenderArgs { services, .. })
-        | Invocation::Wait(args::WaitArgs { services, .. }),
-    ) = &mut invocation
+    if let Invocation::Drain(args::DrainArgs { services, .. })
+    | Invocation::Exec(args::ExecArgs { services, .. })
+    | Invocation::Render(args::RenderArgs { services, .. })
+    | Invocation::Wait(args::WaitArgs { services, .. }) = &mut invocation
     {
-        for name in rewritten.values("service").map(Into::into) {
+        // A service counts once, however often and in whichever spelling it is named.
+        for name in std::mem::take(services) {
             if !services.iter().any(|known| ServiceName(known).is(&name)) {
                 services.push(name);
             }
         }
     }
-    if let AnyInvocation::Released(Invocation::Agent(args)) = &mut invocation {
+    if let Invocation::Agent(args) = &mut invocation {
         warnings.extend(args.flags.hide_join_tokens().iter().map(|problem| problem.in_file("command line")));
     }
     Ok((invocation, [of_words, warnings, of_choice, extra_args::commands(command, &rewritten)].concat()))

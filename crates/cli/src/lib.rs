@@ -14,7 +14,6 @@
 //! ```
 
 mod agent;
-#[doc(hidden)]
 pub mod args;
 mod commands;
 mod completion;

@@ -12,10 +12,7 @@ use crate::help;
 #[command(after_help = help::DRAIN_NOTES)]
 pub struct DrainArgs {
     /// Drain only this service instead of the whole host. May be repeated
-    #[arg(long, text = "NAME")]
-    pub service: Option<Text>,
-    /// All values of `-service`. The released field has only the last one.
-    #[arg(skip)]
+    #[arg(long = "service", text = "NAME")]
     pub(crate) services: Vec<Text>,
     /// Drain only the instance with this ID, such as the name of a container. May be repeated
     #[arg(long = "instance", text = "ID")]
@@ -61,10 +58,7 @@ pub struct ExecArgs {
     #[arg(long, text = "REGEX", default_value = "")]
     pub name: Text,
     /// Only run on hosts that have this service, healthy or not. May be repeated
-    #[arg(long, text = "NAME")]
-    pub service: Option<Text>,
-    /// All values of `-service`. The released field has only the last one.
-    #[arg(skip)]
+    #[arg(long = "service", text = "NAME")]
     pub(crate) services: Vec<Text>,
     /// Include drained hosts
     #[arg(long, switch = false)]

@@ -15,10 +15,7 @@ pub struct RenderArgs {
     #[arg(long, text = "NAME", default_value = "")]
     pub format: Text,
     /// Only instances of this service, with the service's port and tags. May be repeated
-    #[arg(long, text = "NAME")]
-    pub service: Option<Text>,
-    /// All values of `-service`. The released field has only the last one.
-    #[arg(skip)]
+    #[arg(long = "service", text = "NAME")]
     pub(crate) services: Vec<Text>,
     /// Port of the scrape targets, for -format=prometheus
     #[arg(long, number = "NUMBER")]

@@ -14,12 +14,13 @@ use villein_rpc::{Client, RpcError, Text};
 
 use super::subject::Subject;
 use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, suggest};
-use crate::args::AskArgs;
+use crate::args::DoctorArgs;
 use crate::terminal::{Colour, Terminal};
 use crate::wrap::wrap;
 
-pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
-    if args.security {
+pub(crate) fn run(doctor: &DoctorArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
+    let args = &doctor.ask;
+    if doctor.security {
         return security::run(args, terminal, out);
     }
 

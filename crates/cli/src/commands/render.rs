@@ -191,7 +191,7 @@ fn refused(why: impl AsRef<str>) -> Failure {
 fn form(args: &RenderArgs) -> Result<Form, Failure> {
     match (&args.templates[..], args.format.is_empty()) {
         ([path], true) => template(path, args).map(Form::Template).map_err(refused),
-        ([], false) if args.format == "prometheus" && args.service.is_some() && args.port.is_none() => {
+        ([], false) if args.format == "prometheus" && !args.services.is_empty() && args.port.is_none() => {
             Ok(Form::Prometheus { port: OWN_PORT })
         }
         ([], false) => file::parse_form(&args.format.to_string(), args.port, args.domain.as_ref())

@@ -434,7 +434,7 @@ fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
             "-shutdown cannot be combined with -for or -off: the drain ends at the next boot",
         )));
     }
-    if args.shutdown && (args.service.is_some() || !args.instances.is_empty()) {
+    if args.shutdown && (!args.services.is_empty() || !args.instances.is_empty()) {
         return Err(Failure::Misuse(Some("-shutdown drains the whole host: omit -service and -instance")));
     }
     if args.detailed_exitcode && args.shutdown {
