@@ -122,11 +122,11 @@ pub(crate) struct Exchange {
     pub(crate) ledger: Ledger,
     /// The number of the delivery that the receiver is to make; in the answer, that of the last one that has ended.
     pub(crate) attempt: Option<u64>,
-    /// The alerts of that delivery. It travels in the trailer, so it is `None` if the sender runs release 0.6.
+    /// The alerts of that delivery. It travels in the trailer, and is `None` if the message has none.
     #[serde(skip)]
     pub(crate) approved: Option<Vec<News>>,
     /// The [digest](Ledger::digest) of the sender's ledger, which is then left out if the receiver has the same. It travels in
-    /// the trailer since 0.9.
+    /// the trailer.
     #[serde(skip)]
     pub(crate) digest: Option<u64>,
 }

@@ -137,7 +137,7 @@ pub(crate) struct Problem {
     pub(crate) why: String,
     pub(crate) remedy: String,
     pub(crate) age: Age,
-    /// Empty if the problem's host runs a release before 0.8.
+    /// What can explain it, if that is under maintenance or down.
     pub(crate) dependencies: Vec<Dependency>,
 }
 
@@ -252,11 +252,6 @@ impl Problem {
             None if has_own_alert => self.hash(host, &format!("{}:{}", self.code_text(), self.name)),
             None => self.hash(host, ""),
         }
-    }
-
-    /// The ID that release 0.6 gives the same alert. It differs only where it is ambiguous.
-    pub(crate) fn released_alert_id(&self, host: &[u8]) -> AlertId {
-        self.hash(host, &released::identifying_words(self))
     }
 
     fn hash(&self, host: &[u8], distinction: &str) -> AlertId {

@@ -1,11 +1,11 @@
-//! Problems as releases up to 0.6 exchange them: sentences without a code.
+//! Problems as reports carry them, and as release 0.6 has stored their alerts: sentences without a code.
 //!
-//! This is the only code that reads a sentence. [`TEXTS`] translates what those releases send and store, and gives them back
-//! the words that they compare.
+//! This is the only code that reads a sentence. [`TEXTS`] translates stored alerts into codes, and has the words that are part of
+//! alert IDs and of reports.
 //!
 //! Invariant: the texts here are frozen, however the sentences of this release change.
 
-use super::{Age, Code, Foreign, Problem, Severity, kind};
+use super::{Age, Code, Foreign, Problem, Severity};
 use serde::{Deserialize, Serialize};
 
 /// A problem in a report. A new field belongs in [`Coding`].
@@ -40,11 +40,11 @@ enum Sign {
     Subject(&'static str),
     /// Its sentence or evidence contains this text.
     Words(&'static str),
-    /// This is its whole sentence, from which 0.6 derives the ID of its alert.
+    /// This is its whole sentence in a report, and a part of the ID of its alert.
     Sentence(&'static str),
     /// The same for a sentence with numbers, which are left out.
     Counted(&'static str),
-    /// This is its remedy, which 0.6 compares.
+    /// This is its remedy in a report.
     Remedy(&'static str),
 }
 
@@ -165,7 +165,7 @@ const TEXTS: &[(Code, Sign)] = &[
     (Code::StoreIdMismatch, Words("store_id names store")),
 ];
 
-/// The remedies by which 0.6 marks the problems of a duty that needs no quorum.
+/// The remedies by which a report marks the problems of a duty that needs no quorum.
 const ELECTED: [&str; 2] = [
     "see 'villein duties', and 'journalctl -u villein' on the duty's hosts; they need no voters, and retry automatically",
     "on a standby, run the duty's check by hand and read 'journalctl -u villein'; if it does not hear the leader, 'villein doctor' there tests the network",
@@ -185,16 +185,6 @@ pub(super) fn fixed_words(code: Code) -> Option<&'static str> {
         Sentence(words) | Counted(words) => Some(words),
         _ => None,
     })
-}
-
-/// The words from which 0.6 derives the alert ID of a problem.
-pub(super) fn identifying_words(problem: &Problem) -> String {
-    let is_identified = !problem.subject().is_empty()
-        || [kind::CONTACT, kind::SILENT, kind::VOTER, kind::CLOCK].contains(&problem.kind());
-    if is_identified {
-        return String::new();
-    }
-    without_digits(fixed_words(problem.code).unwrap_or(&problem.what))
 }
 
 impl ReleasedProblem {

@@ -139,7 +139,7 @@ fn unambiguous_alert_id_is_that_of_release_0_6() {
     ] {
         let problem = released(kind, subject, what).decode(None);
         let expected = AlertId::of(&[kind, subject, "a", words].map(str::as_bytes));
-        assert_eq!([problem.alert_id(b"a"), problem.released_alert_id(b"a")], [expected; 2], "{what}");
+        assert_eq!(problem.alert_id(b"a"), expected, "{what}");
     }
 }
 

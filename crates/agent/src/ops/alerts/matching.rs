@@ -7,14 +7,6 @@ use crate::model::problem::row::Subject;
 use crate::problems::causes::assessment::Finding;
 use villein_sorted::internal::{SortedMap, SortedSet};
 
-/// The IDs that new alerts get.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum IdScheme {
-    Codes,
-    /// A host of 0.6 notifies too. It would end an alert whose ID it does not derive itself.
-    Released,
-}
-
 pub(super) struct Matching {
     /// For each alert, the index of its most severe finding.
     pub(super) findings: SortedMap<AlertId, usize>,
@@ -23,23 +15,20 @@ pub(super) struct Matching {
 }
 
 impl Matching {
-    pub(super) fn new(findings: &[Finding], ledger: &Ledger, scheme: IdScheme) -> Matching {
+    pub(super) fn new(findings: &[Finding], ledger: &Ledger) -> Matching {
         let open = ledger.iter().filter(|(_, alert)| alert.is_open() && alert.shared().is_none());
         let open: SortedMap<AlertId, AlertId> = open.map(|(id, alert)| (identity(alert), id)).collect();
 
         let mut matching = Matching { findings: SortedMap::new(), identities: SortedSet::new() };
         for (at, Finding { host, problem, .. }) in findings.iter().enumerate() {
-            // The texts of 0.6 do not say which listener or file is meant, so its alert stands for all of them.
+            // An alert that release 0.6 has stored does not say which listener or file is meant, so it stands for all of them.
             let mut identities = vec![problem.alert_id(host)];
             if matches!(problem.row().subject, Subject::Listener | Subject::FileContents) {
                 identities.push(problem.clone().of("").alert_id(host));
             }
 
-            let id = match (identities.iter().find_map(|identity| open.get(identity)), scheme) {
-                (Some(id), _) => *id,
-                (None, IdScheme::Codes) => identities[0],
-                (None, IdScheme::Released) => problem.released_alert_id(host),
-            };
+            let open_id = identities.iter().find_map(|identity| open.get(identity));
+            let id = open_id.copied().unwrap_or(identities[0]);
             matching.identities.extend(identities);
 
             let worst = matching.findings.entry(id).or_insert(at);

@@ -22,7 +22,6 @@ mod trial;
 mod watch;
 
 use self::delivery::{Delivery, all_handlers};
-use self::matching::IdScheme;
 use self::partition::Review;
 use self::trial::Trial;
 use self::watch::{Attempt, Watch};
@@ -37,7 +36,6 @@ use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::{ALERT_POLL, ALERT_RECOVERY, ALERT_SPREAD_MAX, ALERT_SURVEY_PER_HOST};
 use crate::model::alerts::{Exchange, Group, Ledger, News};
 use crate::model::contact::StaleReason;
-use crate::model::presence::Presence;
 use crate::ops::status::StatusCollector;
 use crate::problems::connectivity::may_be_partitioned;
 use crate::records::history::ChangeKind;
@@ -50,7 +48,7 @@ use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::internal::SortedMap;
 
 #[derive(Debug, Default)]
 pub(crate) struct Alerts {
@@ -71,8 +69,6 @@ pub(crate) struct Alerts {
     /// Whether this host has alerts that the one with the watch may lack, and when it next tries to pass them on.
     hand_over_at: Option<Instant>,
     review: Review,
-    /// The hosts of the group whose last message was one of 0.6.
-    released_hosts: SortedSet<Text>,
     exchange: Option<PendingExchange>,
     /// The digest in the last message of each other notifying host.
     digests: SortedMap<Text, u64>,
@@ -139,7 +135,6 @@ impl Alerts {
         self.candidates = Candidates::new(cx);
         self.chosen_for = None;
         self.hosts.clear();
-        self.released_hosts.clear();
         self.digests.clear();
         self.watch = None;
 
@@ -274,12 +269,8 @@ impl Alerts {
         }
 
         if watch.poll_survey(status, view, cx) {
-            // A host that has failed still counts, because it takes the watch when it returns.
-            self.released_hosts
-                .retain(|host| !matches!(Presence::of(host, cx.node), Presence::Left | Presence::Unknown));
-            let scheme = if self.released_hosts.is_empty() { IdScheme::Codes } else { IdScheme::Released };
             let terms = view.features.duties.report().terms();
-            watch.follow(&status.assessment(view, cx), terms, &self.hosts, scheme, &mut self.ledger, cx);
+            watch.follow(&status.assessment(view, cx), terms, &self.hosts, &mut self.ledger, cx);
             StateFile::Alerts.write(self.ledger.encode(), cx);
         }
 
@@ -343,14 +334,14 @@ impl Alerts {
         Some((exchange.encode(), is_known))
     }
 
-    /// A provisional alert goes only to the hosts on its side of the partition. One of 0.6 would never review it.
+    /// A provisional alert goes only to the hosts on its side of the partition.
     fn ledger_for(&self, to: &Text, cx: &Cx<'_>) -> Cow<'_, Ledger> {
         if !self.ledger.has_provisional() {
             return Cow::Borrowed(&self.ledger);
         }
 
         let mut ledger = self.ledger.clone();
-        let may_share = may_be_partitioned(cx) && !self.released_hosts.contains(to);
+        let may_share = may_be_partitioned(cx);
         for (id, alert) in ledger.take_provisional() {
             if may_share && alert.details.as_ref().is_some_and(|details| details.side.contains(to)) {
                 ledger.put(id, alert);
@@ -362,13 +353,6 @@ impl Alerts {
     /// Merges the ledger of a message from this host's group, and returns the rest of that message.
     fn receive(&mut self, message: &[u8], cx: &mut Cx<'_>) -> Option<Exchange> {
         let mut exchange = Exchange::decode(message).filter(|exchange| Some(exchange.group) == self.group)?;
-        if exchange.approved.is_none()
-            && !matches!(Presence::of(&exchange.from, cx.node), Presence::Left | Presence::Unknown)
-        {
-            self.released_hosts.insert(exchange.from.clone());
-        } else {
-            self.released_hosts.remove(&exchange.from);
-        }
 
         let digest = exchange.digest.filter(|_| self.hosts.contains(&exchange.from));
         match digest {
@@ -408,7 +392,7 @@ impl Alerts {
                 self.heard_at = cx.clock.now;
             }
             if let Some(number) = attempt {
-                // A watch of 0.6 wants everything delivered.
+                // The sender takes the answer for a delivery, so a request without a list must not lose any alert.
                 let approved = approved.unwrap_or_else(|| self.unsent(cx));
                 self.deliver(number, approved, cx);
             }

@@ -7,7 +7,7 @@
 //! Invariant: a provisional alert is sent only while its sender may still be partitioned.
 
 use super::delivery::all_handlers;
-use super::matching::{IdScheme, Matching};
+use super::matching::Matching;
 use super::news;
 use super::survey::Survey;
 use crate::cx::Cx;
@@ -173,7 +173,7 @@ impl Review {
 }
 
 fn review(ledger: &mut Ledger, assessment: &Assessment<'_>, back_at: i64, view: View<'_>, cx: &Cx<'_>) {
-    let matching = Matching::new(&assessment.findings, ledger, IdScheme::Codes);
+    let matching = Matching::new(&assessment.findings, ledger);
     for (id, mut alert) in ledger.take_provisional() {
         // The watch finds a move again in the terms of both sides, which show whether the duty has really moved.
         if alert.state == State::Moved && !alert.is_announced(all_handlers(cx)) {

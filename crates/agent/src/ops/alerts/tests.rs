@@ -1,5 +1,5 @@
 use super::delivery::Delivery;
-use super::matching::{IdScheme, Matching};
+use super::matching::Matching;
 use super::message::{self, Length};
 use super::{news, trial};
 use crate::config::Settings;
@@ -26,8 +26,8 @@ impl Notifier {
     }
 
     /// Enters what is new among these findings, and returns its IDs.
-    fn enter(&mut self, findings: &[Finding], scheme: IdScheme) -> Vec<AlertId> {
-        let matching = Matching::new(findings, &self.ledger, scheme);
+    fn enter(&mut self, findings: &[Finding]) -> Vec<AlertId> {
+        let matching = Matching::new(findings, &self.ledger);
         let all = news::of_findings(findings, &matching, &mut self.ledger, &self.test.cx());
         let ids = all.iter().map(|(id, _)| *id).collect();
         for (id, alert) in all {
@@ -84,58 +84,55 @@ fn full_ledger_still_reports_each_new_critical_problem() {
     let mut notifier = Notifier::new();
     let mut findings = failed_hosts(700);
     findings.extend((0..100).map(|at| outage(&format!("job{at}"))));
-    notifier.enter(&findings, IdScheme::Codes);
+    notifier.enter(&findings);
     let (sent, _) = notifier.deliver(0, |_| true);
     assert_eq!(sent.iter().filter_map(|alert| alert["count"].as_u64()).sum::<u64>(), 800);
     assert!(sent.len() <= ALERTS);
-    assert_eq!(notifier.enter(&findings, IdScheme::Codes), []);
+    assert_eq!(notifier.enter(&findings), []);
 
     for new in [outage("database"), finding("", Problem::new(Code::QuorumLost, "lost", Remedy::NONE))] {
         let sentence = new.problem.sentence();
         findings.push(new);
-        notifier.enter(&findings, IdScheme::Codes);
+        notifier.enter(&findings);
         let (sent, _) = notifier.deliver(0, |_| true);
         assert!(sent.len() == 1 && sent[0]["sentence"] == sentence, "{sent:?}");
     }
 
     // A problem that has left its shared alert is new when it returns.
     let database = findings.remove(800);
-    assert_eq!(notifier.enter(&findings, IdScheme::Codes), []);
+    assert_eq!(notifier.enter(&findings), []);
     findings.push(database);
-    assert_eq!(notifier.enter(&findings, IdScheme::Codes).len(), 1);
+    assert_eq!(notifier.enter(&findings).len(), 1);
 }
 
 #[test]
-fn alert_of_release_0_6_stays_open_under_its_id_when_it_gets_worse() {
+fn alert_that_release_0_6_has_stored_stays_open_under_its_id_when_it_gets_worse() {
     let mut notifier = Notifier::new();
-    let ids = notifier.enter(&[sealed("web")], IdScheme::Released);
-    assert_eq!(
-        ids,
-        [AlertId::of(&[b"key", b"", b"a", b"sealed against web, and the compromised key still works"])]
-    );
+    let entered = notifier.enter(&[sealed("web")]);
 
-    // That release drops the details.
-    let alert = Alert { details: None, ..notifier.ledger.get(ids[0]).expect("it was entered").clone() };
+    // That release derives the ID from the sentence, and stores no details.
+    let id = AlertId::of(&[b"key", b"", b"a", b"sealed against web, and the compromised key still works"]);
+    let alert = Alert { details: None, ..notifier.ledger.get(entered[0]).expect("it was entered").clone() };
+    assert_ne!(entered, [id]);
     notifier.ledger = Ledger::default();
-    notifier.ledger.put(ids[0], alert.clone());
+    notifier.ledger.put(id, alert.clone());
 
     let worse = [sealed("db and web")];
-    assert_eq!(notifier.enter(&worse, IdScheme::Codes), []);
-    assert!(Matching::new(&worse, &notifier.ledger, IdScheme::Codes).is_found(ids[0], &alert));
+    assert_eq!(notifier.enter(&worse), []);
+    assert!(Matching::new(&worse, &notifier.ledger).is_found(id, &alert));
 }
 
 #[test]
-fn two_problems_of_the_store_share_an_alert_only_beside_release_0_6() {
+fn two_problems_of_the_store_get_an_alert_each() {
     let findings =
         [Code::StoreFull, Code::ReplicaLagging].map(|code| finding("", Problem::new(code, "", Remedy::NONE)));
-    assert_eq!(Notifier::new().enter(&findings, IdScheme::Codes).len(), 2);
-    assert_eq!(Notifier::new().enter(&findings, IdScheme::Released).len(), 1);
+    assert_eq!(Notifier::new().enter(&findings).len(), 2);
 }
 
 #[test]
 fn batch_above_the_limit_of_the_receiver_is_split() {
     let mut notifier = Notifier::new();
-    notifier.enter(&failed_hosts(100), IdScheme::Codes);
+    notifier.enter(&failed_hosts(100));
     assert_eq!(notifier.deliver(0, |_| false), (Vec::new(), 2));
 
     let (sent, messages) = notifier.deliver(1, |body| body.len() <= 4096);
@@ -147,7 +144,7 @@ fn alert_that_the_receiver_refuses_blocks_no_other() {
     let mut notifier = Notifier::new();
     let mut findings = failed_hosts(9);
     findings.push(outage("forbidden"));
-    notifier.enter(&findings, IdScheme::Codes);
+    notifier.enter(&findings);
 
     let sent = [0, 1].map(|rotation| notifier.deliver(rotation, |body| !body.contains("forbidden")).0.len());
     assert_eq!(sent, [0, 9]);

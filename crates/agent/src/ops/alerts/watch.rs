@@ -5,7 +5,7 @@
 
 use super::changes::Changes;
 use super::delivery::all_handlers;
-use super::matching::{IdScheme, Matching};
+use super::matching::Matching;
 use super::news;
 use super::partition::{Hold, awaits_review};
 use super::survey::Survey;
@@ -103,7 +103,6 @@ impl Watch {
         assessment: &Assessment<'_>,
         terms: &Table,
         hosts: &[Text],
-        scheme: IdScheme,
         ledger: &mut Ledger,
         cx: &Cx<'_>,
     ) {
@@ -123,7 +122,7 @@ impl Watch {
             _ => {}
         }
 
-        let matching = Matching::new(&assessment.findings, ledger, scheme);
+        let matching = Matching::new(&assessment.findings, ledger);
         let mut all = news::of_findings(&assessment.findings, &matching, ledger, cx);
         all.extend(news::of_ends(assessment, &matching, ledger, cx));
         all.extend(news::of_moves(terms, ledger, cx));
