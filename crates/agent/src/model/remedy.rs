@@ -236,6 +236,7 @@ remedies! {
     mixed_quorum() = "give the duty the same value of quorum on all hosts, and run 'villein reload' there; keep the standbys drained until then";
     several_leaders() = "allow UDP between them in the firewalls, or repair the network; 'villein doctor' on one of them tests it; until then, 'villein drain' takes the duty off a host";
     hung_guard() = "find its lock-guard processes with 'systemctl status villein', and send them SIGCONT; if that does not help, send them SIGKILL";
+    outdated_guard() = "on that host, run 'villein drain', and then 'villein drain -off'; that replaces the guard, and a leader fails over";
     blocked_duty() = "read the command's output with 'journalctl -u villein' on that host; it retries automatically";
     locked_duty() = "on that host, stop the lock command or the program that holds a lease with the duty's name, and give its lock another name; 'ss -xtp' shows the agent's clients";
     unhealthy_leader() = "run the duty's check by hand on the hosts that 'villein duties' lists; the duty moves to the first one that passes and can start it";

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a guard's report counts for as long as its connection is open.
 
-use super::guard::protocol::{self, EndedTerm, GuardOrder, GuardStatus, REVISION_0_7, REVISION_0_8};
+use super::guard::protocol::{self, EndedTerm, GuardOrder, GuardStatus};
 use super::{Duties, LeaseState, launch};
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
@@ -32,7 +32,7 @@ pub(super) const FROZEN: &str = "its lock-guard process does not respond; send i
 #[derive(Debug, Default)]
 pub(super) struct Guards {
     states: SortedMap<Conn, (RequestId, LockState)>,
-    /// Guards of locks and of releases before 0.5 are missing here.
+    /// Guards of locks are missing here, and an outdated guard may be.
     subscribers: SortedMap<Conn, Subscriber>,
     /// Set while a guard stands by.
     next_ping: Option<Instant>,
@@ -83,10 +83,6 @@ pub(crate) struct Unreachable<'a> {
 }
 
 impl Subscriber {
-    fn has_release_0_7(&self) -> bool {
-        self.status.revision >= REVISION_0_7
-    }
-
     /// Has the guard forget the probes that have failed, and go on if there is a leader.
     fn restart_probes(&mut self, cx: &mut Cx<'_>) {
         self.status.unreachable.clear();
@@ -128,37 +124,30 @@ impl Guards {
         );
     }
 
-    /// Sends the guards their settings, if those may have changed. Returns the duties whose guards are too old for them.
-    pub(super) fn configure(&mut self, cx: &mut Cx<'_>) -> Vec<Text> {
-        let mut outdated = Vec::new();
+    /// Sends the guards their settings, if those may have changed.
+    pub(super) fn configure(&mut self, cx: &mut Cx<'_>) {
         let (rules, own) = (&cx.settings.dynamic.duties, cx.settings.node.addr.ip());
-        for guard in self.subscribers.values_mut() {
+        for guard in self.subscribers.values_mut().filter(|guard| guard.status.is_current()) {
             let Some(rule) =
                 rules.iter().find(|rule| rule.work == guard.status.work && rule.name == guard.name)
             else {
                 continue;
             };
             if guard.sent.settings.replace((rule.fingerprint, own)) != guard.sent.settings {
-                let settings = launch::settings(rule, own);
-                if guard.status.supports(&settings) {
-                    guard.send(&GuardOrder::Configure(settings.into()), cx);
-                } else {
-                    outdated.push(guard.name.clone());
-                }
+                guard.send(&GuardOrder::Configure(launch::settings(rule, own).into()), cx);
             }
         }
-        outdated
     }
 
     pub(super) fn on_reload(&self, cx: &mut Cx<'_>) {
-        for guard in self.subscribers.values().filter(|guard| guard.has_release_0_7()) {
+        for guard in self.subscribers.values().filter(|guard| guard.status.is_current()) {
             guard.send(&GuardOrder::Reloaded, cx);
         }
     }
 
     /// Has the guards probe their addresses for as long as another host claims them.
     pub(super) fn observe_leaders(&mut self, terms: &Table, cx: &mut Cx<'_>) {
-        for guard in self.subscribers.values_mut().filter(|guard| guard.has_release_0_7()) {
+        for guard in self.subscribers.values_mut().filter(|guard| guard.status.is_current()) {
             let mut rules = cx.settings.dynamic.duties.iter();
             if !rules.any(|rule| rule.name == guard.name && !rule.group.addresses.is_empty()) {
                 continue;
@@ -210,7 +199,7 @@ impl Guards {
     /// Sends a guard the ended terms of other hosts, if they have changed.
     pub(super) fn send_ended_terms(&mut self, conn: Conn, terms: Vec<EndedTerm>, cx: &mut Cx<'_>) {
         if let Some(guard) = self.subscribers.get_mut(&conn)
-            && guard.has_release_0_7()
+            && guard.status.is_current()
             && guard.sent.ended_terms != terms
         {
             guard.sent.ended_terms.clone_from(&terms);
@@ -220,7 +209,7 @@ impl Guards {
 
     /// Whether the guard of a duty reports when its work has started.
     pub(super) fn reports_start(&self, duty: &[u8]) -> bool {
-        self.subscribers.values().any(|guard| *guard.name == *duty && guard.has_release_0_7())
+        self.subscribers.values().any(|guard| *guard.name == *duty && guard.status.is_current())
     }
 
     /// The number of the lease under which a duty has finished starting on this host.
@@ -246,7 +235,7 @@ impl Guards {
         let now = cx.clock.now;
         let is_due = self.next_ping.take_if(|at| *at <= now).is_some();
         let standbys = self.subscribers.values_mut().filter(|guard| {
-            guard.status.revision >= REVISION_0_8
+            guard.status.is_current()
                 && guard.status.work != 0
                 && guard.missed_pings < GUARD_PINGS_MISSED
                 && !matches!(leases.get(&guard.name), Some(LeaseState::Held(_) | LeaseState::Stopping(_)))
@@ -286,7 +275,7 @@ impl Guards {
     /// Has this host's guard of a duty preempt the leader. `Err` says why it cannot.
     pub(super) fn claim(&self, name: &Text, cx: &mut Cx<'_>) -> Result<(), String> {
         let guard = self.subscribers.values().find(|guard| guard.name == *name && guard.status.work != 0);
-        let guard = guard.ok_or("it has no guard for this duty, or one of an earlier release")?;
+        let guard = guard.ok_or("it has no guard for this duty, or an outdated one")?;
         if let Some(why) = &guard.status.degraded {
             return Err(why.clone());
         }
@@ -298,9 +287,17 @@ impl Guards {
         self.subscribers.get(&conn).map(|guard| &guard.status)
     }
 
-    /// What identifies the duty of a guard: its work if it takes new settings, or else the fingerprint that it has `reported`.
+    pub(super) fn is_current(&self, conn: Conn) -> bool {
+        self.status(conn).is_some_and(GuardStatus::is_current)
+    }
+
+    /// What identifies the duty of a guard. That is its work, because it takes new settings. An outdated guard gets none, so the
+    /// fingerprint of all keys that it has `reported` identifies it, and the supervisor replaces it when any key changes.
     pub(super) fn fingerprint(&self, conn: Conn, reported: u64) -> u64 {
-        self.status(conn).map_or(reported, |status| status.work)
+        match self.status(conn) {
+            Some(status) if status.is_current() => status.work,
+            _ => reported,
+        }
     }
 
     pub(super) fn stops_at_once(&self, conn: Conn) -> bool {
@@ -398,7 +395,7 @@ impl Guards {
 impl Duties {
     /// Takes note of what a guard says of itself.
     pub(super) fn on_state(&mut self, client: RequestId, reported: LockState, cx: &mut Cx<'_>) {
-        // The outcome of a lock's command comes as a reason for no change of state, which earlier agents ignore.
+        // The outcome of a lock's command comes as a reason for no change of state.
         if reported.duty == 0 && reported.state == Ability::Able && !reported.why.is_empty() {
             let [name, outcome] = [&reported.name, &reported.why].map(|text| escape::line(text));
             return cx.log(Level::Info, "agent", &format!("the command of lock {name} {outcome}"));

@@ -382,7 +382,7 @@ impl Duties {
             Some(PeerMessage::AskStarted(duty)) if self.guards.reports_start(duty) => {
                 PeerMessage::Started(self.guards.started(duty))
             }
-            // A guard of an earlier release never reports a start, and the caller must not wait for one.
+            // An outdated guard may never report a start, and the caller must not wait for one.
             Some(PeerMessage::AskStarted(_)) => return cx.hang_up(call),
             Some(PeerMessage::ListDuties) => {
                 let answer = self.known(cx).map_or(PeerMessage::Leases(None), |known| {
@@ -405,9 +405,7 @@ impl Duties {
         self.tick_elections(cx);
         self.begin_guards(cx);
         self.supervisor.on_tick(self.is_in_service, cx);
-        for name in self.guards.configure(cx) {
-            self.supervisor.renew(&name, cx);
-        }
+        self.guards.configure(cx);
         if self.missing_voters.deadline().is_some_and(|due| due <= cx.clock.now) {
             self.missing_voters.poll(cx);
         }

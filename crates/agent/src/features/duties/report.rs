@@ -236,6 +236,12 @@ impl<'a> Report<'a> {
         self.0.standbys.reads_list_of(host, &self.0.offers.table)
     }
 
+    /// The duties whose guards have outlived too many upgrades of the agent.
+    pub(crate) fn outdated_guards(self) -> impl Iterator<Item = &'a Text> {
+        let outdated = self.0.supervisor.inherited().filter(|(_, conn)| !self.0.guards.is_current(*conn));
+        outdated.map(|(duty, _)| duty)
+    }
+
     /// The duties that this host leads although their guards do not respond.
     pub(crate) fn hung(self, now: Instant) -> impl Iterator<Item = &'a Text> {
         self.0.guards.hung(now)

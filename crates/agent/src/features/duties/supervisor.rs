@@ -344,6 +344,14 @@ impl Supervisor {
         self.duties.iter().filter(has_guard).map(|duty| &duty.name)
     }
 
+    /// The configured duties whose guards an earlier agent has started, each with that guard's connection.
+    pub(super) fn inherited(&self) -> impl Iterator<Item = (&Text, Conn)> {
+        self.duties.iter().filter(|duty| duty.is_offered).filter_map(|duty| match duty.guard {
+            Some(Guard::Inherited { client, .. }) => Some((&duty.name, client.conn)),
+            _ => None,
+        })
+    }
+
     /// Names of duties that have changed, and whose guard must end before the next one begins.
     fn taken(&self) -> Vec<Text> {
         self.duties.iter().filter(|duty| !duty.is_offered).map(|duty| duty.name.clone()).collect()

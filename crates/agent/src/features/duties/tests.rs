@@ -1,5 +1,6 @@
 //! The duties feature alone.
 
+use super::guard::protocol::{GuardStatus, encode};
 use super::{Cause, Duties, Input, LeaseState, LockRequest};
 use crate::config::File;
 use crate::config::Settings;
@@ -11,6 +12,7 @@ use crate::io::{Action, FileId};
 use crate::limits::WRITABLE_RETRY;
 use crate::model::shutdown::{Departure, Ending};
 use villein_core::time::Duration;
+use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Ability, Lock, LockState};
 use villein_rpc::response::LeaseRecord;
 
@@ -127,5 +129,42 @@ fn guard_that_connects_to_a_departing_agent_is_ended_unless_that_restarts() {
 
         let is_quit = |response: &&Response| matches!(response, Response::Lease(LeaseRecord::Quit(_)));
         assert_eq!(test.responses().iter().any(is_quit), is_ended, "{spares_others}");
+    }
+}
+
+#[test]
+fn outdated_guard_is_reported_and_replaced_when_its_settings_change() {
+    let settings = |priority: u8| {
+        Settings::of_json(&format!(
+            r#"{{"lease_voters": ["other"], "duties": [{{"name": "job", "run": "true", "priority": {priority}}}]}}"#
+        ))
+    };
+
+    for (revision, is_outdated) in [(None, true), (Some(0), true), (Some(1), true), (Some(2), false)] {
+        let mut test = TestCx::of(settings(1));
+        test.settings.process_env.run_files = "run/n".into();
+        let rule = test.settings.dynamic.duties[0].clone();
+        let mut duties = Duties::new([1; 32]);
+        duties.handle(Input::Start, &mut test.cx());
+
+        if let Some(revision) = revision {
+            let status = encode(&GuardStatus { work: rule.work, revision, ..GuardStatus::default() });
+            let report = GuardReport { name: "job".into(), status: status.into() };
+            duties.handle(Input::GuardStatus(CLIENT, report), &mut test.cx());
+        }
+        let state = LockState { name: "job".into(), duty: rule.fingerprint, ..LockState::default() };
+        for input in [Input::InService(true), Input::GuardState(CLIENT, state), Input::Tick] {
+            duties.handle(input, &mut test.cx());
+        }
+
+        let is_quit = |response: &&Response| matches!(response, Response::Lease(LeaseRecord::Quit(_)));
+        assert_eq!(duties.report().outdated_guards().count(), usize::from(is_outdated), "{revision:?}");
+        assert!(!test.responses().iter().any(is_quit), "{revision:?}");
+
+        test.settings.dynamic.duties = settings(2).dynamic.duties;
+        for input in [Input::Reload, Input::Tick] {
+            duties.handle(input, &mut test.cx());
+        }
+        assert_eq!(test.responses().iter().any(is_quit), is_outdated, "{revision:?}");
     }
 }

@@ -363,6 +363,9 @@ problems! {
         /// A host has duties that need a quorum, but the cluster has no voters.
         DutyNoVoters = "duty-no-voters": Critical, VOTERS, Host, [no_voters], has_own_alert: true,
             hidden_by: &[Code::StoreAwaited, Code::StoreLogUnowned];
+        /// A duty's guard has outlived upgrades of its agent, and its release is no longer supported. It keeps its lease, but any change
+        /// of the duty's settings replaces it.
+        DutyGuardOutdated = "duty-guard-outdated": Warning, SETTINGS, DutyOfHost, [outdated_guard], has_own_alert: true;
         /// `ends_in` has no effect, because a voter runs an old release.
         DutyEndsInIgnored = "duty-ends-in-ignored": Warning, SETTINGS, Host, [old_release], has_own_alert: true;
     }

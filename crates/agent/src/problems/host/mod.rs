@@ -250,6 +250,11 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         );
         all.push(Problem::new(Code::DutyEndsInIgnored, &what, remedy::old_release()));
     }
+    for duty in view.features.duties.report().outdated_guards() {
+        let what = "is supervised by a guard of an unsupported release";
+        all.push(Problem::new(Code::DutyGuardOutdated, what, remedy::outdated_guard()).of(duty.to_string()));
+    }
+
     all.extend(view.features.duties.report().blocked().into_iter().map(|(name, Blocked { cause, why })| {
         let (name, why) = (name.to_string(), escape::line(why));
         let (severity, what) = match cause {

@@ -20,7 +20,7 @@ impl Site {
     /// Whether `status` warns after the standby's probes have failed, while the leader's guard has this status.
     fn warns_with_leader(&mut self, status: &Value) -> bool {
         self.report_guard(LEADER, status);
-        self.report_guard(STANDBY, &json!({"work": 1, "revision": 1, "unreachable": [ADDRESS]}));
+        self.report_guard(STANDBY, &json!({"work": 1, "revision": 2, "unreachable": [ADDRESS]}));
         self.status(OBSERVER).faults.iter().any(|fault| fault.code == "duty-address-unreachable")
     }
 }
@@ -28,8 +28,8 @@ impl Site {
 fn site() -> Site {
     let mut site =
         Site::new(json!({"name": "vip", "addresses": [format!("{ADDRESS}/24")], "fence": "fence"}));
-    // Only a guard of 0.7 or later is asked to probe.
-    site.report_guard(STANDBY, &json!({"work": 1, "revision": 1}));
+    // Only a current guard is asked to probe.
+    site.report_guard(STANDBY, &json!({"work": 1, "revision": 2}));
     site
 }
 
@@ -37,9 +37,9 @@ fn site() -> Site {
 fn silent_address_is_no_problem_until_the_leader_has_started() {
     let mut site = site();
     for _ in 0..2 {
-        assert!(!site.warns_with_leader(&json!({"work": 1, "revision": 1})));
+        assert!(!site.warns_with_leader(&json!({"work": 1, "revision": 2})));
     }
-    assert!(site.warns_with_leader(&json!({"work": 1, "revision": 1, "started": 1})));
+    assert!(site.warns_with_leader(&json!({"work": 1, "revision": 2, "started": 1})));
 }
 
 #[test]

@@ -260,7 +260,7 @@ fn guard_settings_and_status_decode_and_keep_their_fields() {
 
     let status = GuardStatus {
         grants: Some(12),
-        revision: protocol::REVISION_0_7,
+        revision: 1,
         unreachable: vec![IpAddr::from([10, 0, 0, 9])],
         started: Some(13),
         ..GuardStatus::default()
@@ -270,7 +270,7 @@ fn guard_settings_and_status_decode_and_keep_their_fields() {
         r#""occupied":null,"has_no_quorum":false,"grants":12,"revision":1,"unreachable":["10.0.0.9"],"started":13}"#,
     );
     assert_json_is_released(released, &status);
-    assert!(status.supports(&settings));
+    assert!(!status.is_current());
 }
 
 /// A file with the hosts `a`, `b` and `c`. Its amendment replaces the entry of `b`, and removes that of `c`.

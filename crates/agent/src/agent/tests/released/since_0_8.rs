@@ -150,7 +150,7 @@ fn guard_ping_and_status_decode_and_keep_their_fields() {
     assert_eq!(serde_json::from_str(r#""Ping""#).ok(), Some(GuardOrder::Ping));
 
     let status = GuardStatus {
-        revision: protocol::REVISION_0_8,
+        revision: protocol::REVISION,
         passes: 13,
         certificate: Some(VALIDITY),
         ..GuardStatus::default()

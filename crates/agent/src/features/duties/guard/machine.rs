@@ -2,7 +2,7 @@
 
 use super::checks::{CheckFailure, CheckKind};
 use super::phase::Command;
-use super::protocol::{CheckMethod, DutySpec, GuardOrder, GuardSettings, GuardStatus, REVISION_0_8};
+use super::protocol::{CheckMethod, DutySpec, GuardOrder, GuardSettings, GuardStatus, REVISION};
 use super::{Action, AddressHolder, GuardSpec, GuardState, Input, Nanos};
 use crate::io::tls::Validity;
 use crate::model::floating::{KernelEvent, KernelRequest};
@@ -161,7 +161,7 @@ impl GuardMachine {
             occupied: state.addresses.occupied(),
             has_no_quorum: state.has_no_quorum,
             grants: Some(self.grants),
-            revision: REVISION_0_8,
+            revision: REVISION,
             unreachable: state.reachability.unreachable(),
             passes: if state.settings.may_fail { state.checks.passes() } else { 0 },
             certificate: state.checks.certificate(),

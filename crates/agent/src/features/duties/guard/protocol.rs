@@ -1,6 +1,6 @@
 //! What an agent and the guard of a duty exchange beyond the lease: settings, orders and the guard's status.
 //!
-//! A guard outlives upgrades and rollbacks of its agent, so these values travel as JSON. Invariant: fields are only added,
+//! A guard outlives upgrades of its agent, so these values travel as JSON. Invariant: fields are only added,
 //! each with a default.
 
 use super::{Nanos, Wishes};
@@ -16,11 +16,8 @@ use villein_rpc::duties::GuardReport;
 /// The variable with a guard's [`DutySpec`].
 pub const DUTY: &str = "VILLEIN_GUARD_DUTY";
 
-/// The [`GuardStatus::revision`] of release 0.7.
-pub(crate) const REVISION_0_7: u32 = 1;
-
-/// The same for release 0.8.
-pub(crate) const REVISION_0_8: u32 = 2;
+/// The [`GuardStatus::revision`] of a guard that knows all settings and orders here.
+pub(crate) const REVISION: u32 = 2;
 
 /// What the guard of a duty gets at its start, in addition to its [`GuardSpec`](super::GuardSpec).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -49,7 +46,7 @@ impl DutySpec {
 #[serde(default)]
 #[expect(missing_docs, reason = "most fields are the keys of a duty")]
 pub struct GuardSettings {
-    /// Fingerprint of all keys. Agents before release 0.5 recognise their guards by it.
+    /// Fingerprint of all keys. The agent recognises an outdated guard by it.
     pub fingerprint: u64,
     pub priority: i32,
     pub take_back: bool,
@@ -69,12 +66,6 @@ pub struct GuardSettings {
 }
 
 impl GuardSettings {
-    /// Whether a guard of release 0.5 would ignore a part of them.
-    fn need_release_0_6(&self) -> bool {
-        let uses_tls = |check: &CheckMethod| matches!(check, CheckMethod::Connect { tls: Some(_), .. });
-        self.standby.is_some() || self.check.iter().chain(&self.leader_check).any(uses_tls)
-    }
-
     /// The settings of `villein lock`, which has one interval for its check, and acts on each result.
     pub(super) fn of_lock(wishes: &Wishes, check: &[u8]) -> GuardSettings {
         let every = wishes.check.unwrap_or_default();
@@ -122,13 +113,13 @@ pub enum GuardOrder {
     Yield,
     /// Announce the addresses again.
     Announce,
-    /// The leader has changed. If another host leads, find out whether its addresses answer. Like the next two, since release 0.7.
+    /// The leader has changed. If another host leads, find out whether its addresses answer.
     Observe(bool),
     /// These terms of other hosts have ended.
     Ended(Vec<EndedTerm>),
     /// An operator has reloaded the agent, and may have repaired a command that has failed.
     Reloaded,
-    /// Send the status again, to show that the guard runs. Since release 0.8.
+    /// Send the status again, to show that the guard runs.
     Ping,
 }
 
@@ -161,21 +152,21 @@ pub struct GuardStatus {
     pub occupied: Option<(IpAddr, [u8; 6])>,
     /// See [`DutySpec::has_no_quorum`].
     pub has_no_quorum: bool,
-    /// Number of grants and renewals that the guard has read, which shows that it runs. Guards of release 0.5 have none.
+    /// Number of grants and renewals that the guard has read, which shows that it runs.
     pub grants: Option<u64>,
-    /// Says which settings and orders the guard knows. It is 0 before release 0.7.
+    /// Says which settings and orders the guard knows.
     pub revision: u32,
     /// The addresses that have stopped answering, during [`GuardOrder::Observe`].
     pub unreachable: Vec<IpAddr>,
     /// The number of the lease under which the work has finished starting.
     pub started: Option<u64>,
-    /// The runs of a check with `may_fail` that have passed since its last failure. Like the next field, since release 0.8.
+    /// The runs of a check with `may_fail` that have passed since its last failure.
     #[serde(skip_serializing_if = "is_zero")]
     pub passes: u32,
     /// Of the certificates that its checks have seen, the one that expires first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Validity>,
-    /// Whether it reports a failure only because it waits before it preempts again. Since release 0.9.
+    /// Whether it reports a failure only because it waits before it preempts again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub only_awaits_retry: bool,
 }
@@ -186,13 +177,9 @@ fn is_zero(count: &u32) -> bool {
 }
 
 impl GuardStatus {
-    /// Whether the guard would ignore none of these settings.
-    pub(crate) fn supports(&self, settings: &GuardSettings) -> bool {
-        if settings.start_after_overlap {
-            self.revision >= REVISION_0_7
-        } else {
-            self.grants.is_some() || !settings.need_release_0_6()
-        }
+    /// Whether the guard knows all settings and orders. Any other one keeps its lease, and is replaced when its settings change.
+    pub(crate) fn is_current(&self) -> bool {
+        self.revision >= REVISION
     }
 
     /// The request that reports this for a duty.
