@@ -1,10 +1,11 @@
-//! `SNAPSHOT.drains`: a copy of the drains that an older release may drop when it rewrites the snapshot.
+//! Reads and removes `SNAPSHOT.drains`, in which releases 0.5 to 0.9 have kept a copy of the drains. It has drains that the
+//! snapshot lacks if a release before 0.5 has rewritten the snapshot since.
 //!
 //! The file is [`HEADER`], a line in the format of [`SavedHealth`], and `ADDRESS MACHINE NAME` of its owner. The snapshot's
 //! owner says nothing about it: a clone may die between claiming the snapshot and removing this file.
 //!
-//! Invariant: it never overrides a snapshot that this release has written, so a file that is behind cannot bring back a drain
-//! that has ended.
+//! Invariant: it never overrides a snapshot that is marked as complete, and a recovery marks the snapshot. So a file that could
+//! not be removed cannot bring back a drain that has ended.
 
 use super::drains::Drains;
 use super::saved::{Author, SavedHealth};
@@ -20,8 +21,6 @@ const HEADER: &str = "villein drains 1\n";
 pub(super) struct Backup {
     author: Author,
     phase: Phase,
-    /// Whether the file lacks a change, so that a rollback would lose it.
-    pub(super) is_behind: bool,
 }
 
 #[derive(Debug, Default)]
@@ -30,12 +29,14 @@ enum Phase {
     Closed,
     /// Requests do not wait for the disk. These are their targets, for which the file is out of date.
     Reading(SortedSet<String>),
-    Open,
+    /// The snapshot on the disk may still lack the recovered drains. So the file stays until the next start, or until a request
+    /// makes it out of date.
+    Recovered,
 }
 
 impl Backup {
     pub(super) fn new(author: Author) -> Backup {
-        Backup { author, phase: Phase::Closed, is_behind: false }
+        Backup { author, phase: Phase::Closed }
     }
 
     pub(super) fn open(&mut self, cx: &mut Cx<'_>) {
@@ -44,11 +45,25 @@ impl Backup {
         }
     }
 
+    /// The author that the snapshot must name.
+    pub(super) fn author(&self) -> Author {
+        self.author
+    }
+
+    /// Whether the next agent could recover a drain from the file that a request has changed.
+    pub(super) fn may_undo_request(&self) -> bool {
+        let has_request = matches!(&self.phase, Phase::Reading(changed) if !changed.is_empty());
+        has_request && self.author != Author::Current
+    }
+
     pub(super) fn on_request(&mut self, target: String, cx: &mut Cx<'_>) {
-        StateFile::Drains.sync(cx);
-        if let Phase::Reading(changed) = &mut self.phase {
-            changed.insert(target);
-            self.is_behind = true;
+        match &mut self.phase {
+            Phase::Closed => {}
+            Phase::Reading(changed) => _ = changed.insert(target),
+            Phase::Recovered => {
+                StateFile::Drains.remove(cx);
+                self.phase = Phase::Closed;
+            }
         }
     }
 
@@ -60,44 +75,25 @@ impl Backup {
         drains: &mut Drains,
         cx: &mut Cx<'_>,
     ) -> bool {
-        let outcome = StateFile::Drains.on_file(id, result, cx);
-        self.is_behind = StateFile::Drains.is_behind(cx);
-        let Some(Outcome::Read(file)) = outcome else { return false };
-        let Phase::Reading(changed) = std::mem::replace(&mut self.phase, Phase::Open) else { return false };
-        let Some(text) = file.and_then(|file| decode(file, cx.settings.state_owner.as_ref())) else {
-            return !changed.is_empty();
+        let Some(Outcome::Read(file)) = StateFile::Drains.on_file(id, result, cx) else { return false };
+        let Phase::Reading(changed) = std::mem::take(&mut self.phase) else { return false };
+        let Some(file) = file else { return false };
+
+        let text = decode(file, cx.settings.state_owner.as_ref());
+        let Some(text) = text.filter(|_| self.author != Author::Current) else {
+            StateFile::Drains.remove(cx);
+            return false;
         };
+
         let mut backup = Drains::restored(&SavedHealth::parse(text).services);
         for target in &changed {
             backup.end(target);
         }
         drains.recover(backup, self.author, &cx.settings.dynamic.services);
         self.author = Author::Current;
+        self.phase = Phase::Recovered;
         true
     }
-
-    /// Updates the file, and returns the author that the snapshot must name.
-    pub(super) fn store(&mut self, drains: &Drains, cx: &mut Cx<'_>) -> Author {
-        if matches!(self.phase, Phase::Open) {
-            let saved = SavedHealth { services: drains.backup(), ..SavedHealth::default() };
-            if saved.services.is_empty() {
-                StateFile::Drains.remove(cx);
-            } else {
-                StateFile::Drains.write(encode(&saved, cx.settings.state_owner.as_ref()), cx);
-                self.author = Author::Current;
-            }
-            self.is_behind = StateFile::Drains.is_behind(cx);
-        }
-        self.author
-    }
-}
-
-fn encode(saved: &SavedHealth, owner: Option<&Owner>) -> Vec<u8> {
-    let mut bytes = format!("{HEADER}{saved}\n").into_bytes();
-    if let Some(Owner { name, addr, machine }) = owner {
-        bytes.extend([format!("{addr} {machine} ").as_bytes(), name, b"\n"].concat());
-    }
-    bytes
 }
 
 /// The line with the drains; `None` if the file is damaged or another host's.
@@ -127,10 +123,10 @@ mod tests {
             machine: 7,
         };
         let (name, text) = (b"web 1\n\xff", "service @blue drained");
-        let file = encode(&SavedHealth::parse(text), Some(&owner(name, 1)));
+        let file = b"villein drains 1\nservice @blue drained\n10.0.0.1:7946 7 web 1\n\xff\n";
         for same in [owner(name, 1), owner(name, 2), owner(b"web2", 1)] {
-            assert_eq!(decode(&file, Some(&same)), Some(text));
+            assert_eq!(decode(file, Some(&same)), Some(text));
         }
-        assert_eq!(decode(&file, Some(&owner(b"web2", 2))), None);
+        assert_eq!(decode(file, Some(&owner(b"web2", 2))), None);
     }
 }

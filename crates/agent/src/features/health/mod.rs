@@ -320,7 +320,7 @@ impl Health {
         }
     }
 
-    /// Rewrites a tags file that has a drain which is over. After a rollback, the snapshot may no longer contradict it.
+    /// Rewrites a tags file that has a drain which is over. A lost snapshot would no longer contradict it.
     fn correct_tags_file(&mut self, cx: &mut Cx<'_>) {
         let is_drained = |name: &Option<String>| {
             name.as_ref().map_or(self.drain.is_some(), |name| self.services.drains.has(name))
@@ -493,11 +493,10 @@ impl Health {
 
     /// Stores the drains and the last results of the checks for the next agent, if they have changed.
     fn persist(&mut self, cx: &mut Cx<'_>) {
-        let author = self.backup.store(&self.services.drains, cx);
         let boot = &cx.settings.process_env.boot;
         let mut saved = SavedHealth {
             drain: self.drain.clone(),
-            author,
+            author: self.backup.author(),
             failing_checks: self.checks.failing().map(str::to_owned).collect(),
             boot: (!self.checks.0.is_empty() && self.checks.have_results()).then(|| boot.clone()),
             services: self.services.saved(boot),

@@ -67,9 +67,9 @@ impl<'a> Report<'a> {
         super::saved::SavedHealth::parse(&self.0.stored).has_results_of(boot)
     }
 
-    /// Whether the disk has all drains of services and instances.
+    /// Whether no other file overrides the drains of services and instances in the snapshot.
     pub(crate) fn has_stored_drains(self) -> bool {
-        !self.0.backup.is_behind
+        !self.0.backup.may_undo_request()
     }
 
     pub(crate) fn is_in_service(self) -> bool {

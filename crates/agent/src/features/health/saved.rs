@@ -8,13 +8,13 @@
 //! ```
 //!
 //! In place of `web` there may be `web:ID` for the result of an instance, `@ID` for its drain, and `*web` for a drain that
-//! outlasts the instances of its service. Releases before 0.4 have no such service, and ignore these.
+//! outlasts the instances of its service.
 //!
-//! Since release 0.5, `since` may be followed by `timer TIMER`, `absent TIMER`, `configured` or `container HASH INDEX`, and
-//! `reason BASE64`; since 0.8 also by `loopback` or `alone` for its [`DrainKind`], and since 0.9 by `follows ID ID`.
+//! `since` may be followed by `timer TIMER`, `absent TIMER`, `configured` or `container HASH INDEX`, `reason BASE64`,
+//! `loopback` or `alone` for its [`DrainKind`], and `follows ID ID`.
 //! The last parts reveal the [`Author`].
 //!
-//! All releases read it, so the words and their order are fixed. Unknown parts are ignored.
+//! It is stored data, so the words and their order are fixed. Unknown parts are ignored.
 
 use super::timer::{Now, Timer};
 use crate::model::drain::{Drain, DrainKind, DrainReason};
@@ -27,10 +27,11 @@ use villein_sorted::internal::SortedSet;
 /// A text that is not empty, and says nothing to any release.
 pub(super) const NOT_DRAINED: &str = "not drained";
 
-/// A part that all releases before 0.5 drop.
+/// Says that a backup has nothing to add. All releases before 0.5 drop it.
 const CURRENT_MARK: &str = "drains complete";
 
-/// A lasting drain of a service that cannot exist. Release 0.4 keeps it without showing it, and earlier ones drop it.
+/// A lasting drain of a service that cannot exist, which releases 0.5 to 0.9 have written. Release 0.4 keeps it, and earlier
+/// ones drop it.
 const LASTING_MARK: [&str; 2] = ["service ~ drained", "service *~ drained"];
 
 /// What the next agent on this host must know.
@@ -209,7 +210,8 @@ impl fmt::Display for SavedHealth {
                 drain_parts(drain.as_ref()).chain(result).map(|fact| format!("service {name} {fact}")),
             );
         }
-        if self.author >= Author::Release0_4 {
+        // It says what a backup may restore, so it stays until that has been read.
+        if self.author == Author::Release0_4 {
             parts.extend(LASTING_MARK.map(str::to_owned));
         }
         parts.extend((self.author == Author::Current).then(|| CURRENT_MARK.to_owned()));

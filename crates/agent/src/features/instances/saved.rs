@@ -72,14 +72,14 @@ struct File {
     containers: SortedMap<String, SavedContainer>,
     #[serde(default)]
     images: SavedImages,
-    /// By the ID of their registration.
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    /// The checks of release 0.4, by the ID of their registration. They are only read.
+    #[serde(default, skip_serializing)]
     terms: SortedMap<String, Terms>,
     #[serde(default, skip_serializing_if = "Deadlines::is_empty")]
     deadlines: Deadlines,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_moved_deadlines: bool,
-    /// The registrations with checks from the Consul API. They override their copies for release 0.4 above.
+    /// The registrations with checks from the Consul API. Files up to release 0.9 also have copies above, which these override.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     checked: Vec<(Value, Vec<ConsulCheck>)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -100,18 +100,16 @@ struct File {
 
 impl Saved {
     pub(super) fn encode(self, boot: &str) -> Vec<u8> {
-        let (mut registrations, mut terms, mut checked) = (Vec::new(), SortedMap::new(), Vec::new());
+        let mut registrations = Vec::new();
+        let mut checked = Vec::new();
         for (request, checks) in self.registrations {
             if checks.is_empty() {
                 registrations.push(to_json(&request));
-                continue;
+            } else {
+                checked.push((to_json(&request), checks));
             }
-            if let Some((old, its_terms)) = release_0_4::downgrade(&request, &checks) {
-                registrations.push(to_json(&old));
-                terms.insert(old.id.to_string(), its_terms);
-            }
-            checked.push((to_json(&request), checks));
         }
+
         let file = File {
             format: FORMAT,
             boot: boot.to_owned(),
@@ -121,7 +119,7 @@ impl Saved {
             deadlines: self.deadlines,
             has_moved_deadlines: self.has_moved_deadlines,
             has_left: self.has_left,
-            terms,
+            terms: SortedMap::new(),
             sent: self.sent,
             twins: self.twins,
             checked,

@@ -91,8 +91,8 @@ impl Plan {
         for (at, role) in self.roles.iter_mut().enumerate() {
             role.has_apis = at <= proxies || role.has_listeners && !role.speaks_serf;
         }
-        let possible =
-            Kind::OF_APPLICATIONS.into_iter().filter(|_| self.has_instances).chain(Kind::OF_ENVIRONMENT);
+        let with_instances = Kind::OF_APPLICATIONS.into_iter().chain([Kind::Restart]);
+        let possible = with_instances.filter(|_| self.has_instances).chain(Kind::OF_ENVIRONMENT);
         let kinds: Vec<Kind> = possible.filter(|_| rng.below(2) == 0).collect();
         let others = self.steps.clone();
         let mut add =

@@ -122,8 +122,6 @@ operations! {
     Unwritable(Duration),
     /// From now on, `villein drain` pauses for so long between two requests
     SlowCommands(Duration),
-    /// A restart, during which release 0.3.0 rewrites the snapshot
-    Rollback(Duration),
     /// No sync of the snapshot or the events file returns
     HungSyncs(Duration),
     /// A power failure that loses `SNAPSHOT.catalog`, after which the host is isolated for the second duration
@@ -178,14 +176,13 @@ impl Kind {
     ];
 
     /// The kinds of `Plan::draw_extras` for worlds with instances.
-    pub(super) const OF_APPLICATIONS: [Kind; 7] = [
+    pub(super) const OF_APPLICATIONS: [Kind; 6] = [
         Kind::DrainRegistration,
         Kind::DrainApp,
         Kind::RunApplication,
         Kind::KillApplication,
         Kind::RegisterBatch,
         Kind::SlowBoot,
-        Kind::Rollback,
     ];
 
     /// Its kinds for all worlds.
@@ -249,7 +246,6 @@ impl Operation {
             | Operation::DockerOutage(time)
             | Operation::Blackout(time)
             | Operation::Unwritable(time)
-            | Operation::Rollback(time)
             | Operation::HungSyncs(time)
             | Operation::DeafFrontend(time)
             | Operation::CrashFrontend(time)
@@ -316,7 +312,6 @@ impl Operation {
             Kind::Respell => Operation::Respell,
             Kind::Unwritable => Operation::Unwritable(time),
             Kind::SlowCommands => Operation::SlowCommands(rng.duration_below(Duration::from_secs(4))),
-            Kind::Rollback => Operation::Rollback(time / 8),
             Kind::HungSyncs => Operation::HungSyncs(time + Duration::from_secs(10)),
             Kind::LoseCatalog => Operation::LoseCatalog(time / 4, time),
             Kind::ForceLeave => Operation::ForceLeave,

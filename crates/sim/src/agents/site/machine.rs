@@ -137,8 +137,6 @@ pub(in crate::agents) struct Machine {
     pub(in crate::agents) uses_capitals: bool,
     /// Pause of `drain` between two requests.
     pub(in crate::agents) command_pause: Duration,
-    /// Whether release 0.3.0 runs before the next agent.
-    pub(super) is_rolled_back: bool,
     /// The last response to a single HTTP request, with the number of its connection.
     pub(super) http_response: (u64, Vec<u8>),
     /// The last answers of its agent to a DNS query and to `status`.
@@ -414,28 +412,6 @@ impl SiteHost {
         let paths = Service::ALL.into_iter().map(proxy_file).chain([APP_FILE.to_owned()]);
         let files: String = paths.map(|path| self.file(&path)).collect();
         self.loaded_revisions = files.lines().filter(|line| line.starts_with('#')).collect();
-    }
-
-    /// Release 0.3.0 keeps only the state of the host and of the configured services.
-    pub(super) fn rewrite_snapshot_as_0_3(&mut self) {
-        let is_known = |part: &&str| match part.split(' ').collect::<Vec<_>>()[..] {
-            ["service", name, fact, ..] => {
-                Service::ALL.iter().any(|known| known.name().eq_ignore_ascii_case(name))
-                    && ["drained", "since", "well", "ill"].contains(&fact)
-            }
-            [first, ..] => ["drained", "not", "since", "check", "boot"].contains(&first),
-            [] => false,
-        };
-        let rewrite = |line: &[u8]| match String::from_utf8_lossy(line).strip_prefix("# drained: ") {
-            Some(text) => {
-                let kept: Vec<&str> = text.trim_end().split("; ").filter(is_known).collect();
-                format!("# drained: {}\n", kept.join("; ")).into_bytes()
-            }
-            None => line.to_vec(),
-        };
-        let bytes: Vec<u8> =
-            self.snapshot.bytes().split_inclusive(|byte| *byte == b'\n').flat_map(rewrite).collect();
-        self.snapshot = Disk::with(&bytes);
     }
 
     /// Whether its agent has been asked to exit, and no other one has started since.

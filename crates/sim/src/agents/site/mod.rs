@@ -359,11 +359,6 @@ impl<'a> SiteWorld<'a> {
             && host.image().was_written_by(id);
         host.history.on_start(!has_instances);
         host.docker.waiting.clear();
-        if std::mem::take(&mut host.is_rolled_back) {
-            host.rewrite_snapshot_as_0_3();
-            host.history.has_rolled_back = true;
-            self.env.truth.on_timers_lost(host, self.now);
-        }
         (host.ending, host.reloaded) = (None, self.now);
         let agent: Agent = host.agent(plan, (host.snapshot.bytes(), &host.files), seed, self.now);
         let (boot, events) = (host.boot.to_string(), host.events.clone());

@@ -140,10 +140,6 @@ impl SiteWorld<'_> {
             Operation::ForceLeave => self.isolate_for_force_leave(id),
             Operation::Partial(partial, victim, time) => self.fail_partially(id, partial, victim, time),
             Operation::SlowCommands(pause) => host.command_pause = pause,
-            Operation::Rollback(pause) => {
-                host.is_rolled_back = true;
-                self.terminate(id, RESTART, pause);
-            }
             operation if operation.kind().is_of_feature() => self.operate_on_features(id, operation),
             operation => self.operate_on_instances(id, operation),
         }

@@ -52,7 +52,6 @@ pub(in crate::agents) struct History {
     pub(in crate::agents) has_stepped_clock: bool,
     pub(in crate::agents) has_frozen: bool,
     pub(in crate::agents) has_replaced_disk: bool,
-    pub(in crate::agents) has_rolled_back: bool,
     pub(in crate::agents) has_respelled: bool,
     /// For each other host, the last run from which the present agent has had a packet, and the time of the first one.
     heard: SortedMap<HostId, (u64, Instant)>,

@@ -160,15 +160,13 @@ impl Truth {
         (change.state, change.proxies, change.ended) = (State::after(outcome), proxies, now);
     }
 
-    /// Across a boot or a rollback, `-for` has only the time of day. If that was wrong, the drain may end early, or begin anew.
-    /// Release 0.3.0 does not even keep its length.
+    /// Across a boot, `-for` has only the time of day. If that was wrong, the drain may end early, or begin anew.
     pub(super) fn on_timers_lost(&mut self, host: &SiteHost, now: Instant) {
         for subject in Scope::ALL.map(|scope| (host.id, scope)) {
             let is_timed =
                 |change: &Change| change.drained_until.is_some_and(|until| until != Instant::NEVER);
             if host.history.has_stepped_clock && self.effective(subject).any(is_timed) {
-                let latest = if host.history.has_rolled_back { Instant::NEVER } else { now + LONGEST_DRAIN };
-                for until in [None, Some(latest)] {
+                for until in [None, Some(now + LONGEST_DRAIN)] {
                     self.changes.push(Change::new(None, subject, until, State::Uncertain));
                 }
             }

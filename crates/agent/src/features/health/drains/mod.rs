@@ -91,17 +91,8 @@ impl Drains {
         }
     }
 
-    /// The drains that an older release may drop from the snapshot.
-    pub(super) fn backup(&self) -> Vec<SavedService> {
-        let all = self.of_instances().chain(self.lasting());
-        all.map(|(name, drain)| SavedService { name, drain: Some(drain), result: None }).collect()
-    }
-
     /// Takes from a backup what the snapshot's author could not keep. Whatever else the snapshot lacks was ended there.
     pub(super) fn recover(&mut self, backup: Drains, author: Author, configured: &[ServiceRule]) {
-        if author == Author::Current {
-            return;
-        }
         for (id, saved) in backup.instances {
             let is_wanted = match self.instances.get(&id) {
                 // The backup has more details of the same drain.

@@ -1,4 +1,4 @@
-//! How long drains last: through absences, restarts, boots, steps of the clock and downgrades.
+//! How long drains last: through absences, restarts, boots, steps of the clock and upgrades.
 
 use super::*;
 use crate::config::Settings;
@@ -17,6 +17,22 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// What release 0.4 keeps of the snapshot's marks.
 const BY_0_4: &str = "service ~ drained; service *~ drained";
+
+/// `SNAPSHOT.drains` with the drains of two instances and two services. The second instance is absent.
+fn backup() -> Vec<u8> {
+    let rules =
+        [("web", "a"), ("api", "b"), ("db", "c"), ("web", "absent")].map(|(name, id)| registered(name, id));
+    let mut host = Host::new(DB);
+    host.with(&rules);
+    for target in ["@a", "api", "db", "@absent"] {
+        host.drain(target);
+    }
+    host.with(&rules[..3]);
+
+    let is_kept = |part: &&str| part.starts_with("service @") || part.starts_with("service *");
+    let parts: Vec<&str> = host.health.stored.split("; ").filter(is_kept).collect();
+    format!("villein drains 1\n{}\n", parts.join("; ")).into_bytes()
+}
 
 /// The health feature with a disk.
 struct Host {
@@ -60,7 +76,7 @@ impl Host {
         let operation = self.test.out.actions().skip(done).find(|one| matches!(one, Action::File { .. }));
         let Some(Action::File { id, op, .. }) = operation else { return };
         match op {
-            FileOp::Keep(contents) => self.file = Some(contents.0.to_vec()),
+            FileOp::Keep(_) => panic!("the file is only read and removed"),
             FileOp::Remove => self.file = None,
             _ => {}
         }
@@ -116,7 +132,8 @@ fn registration_drain_outlasts_absence_and_boot_but_not_deregistration() {
     let mut host = host.rebooted("{}");
     assert_eq!([host.with(&[]), host.with(&rules), host.with(&[])], ["", "a", ""]);
     host.give(Input::Removed(&Removal::Registration("a".to_owned())));
-    assert_eq!((&*host.with(&rules), host.file), ("", None));
+    assert!(!host.health.stored.contains("@a"), "{}", host.health.stored);
+    assert_eq!(host.with(&rules), "");
 }
 
 fn twin(id: &str, instance: &str) -> ServiceRule {
@@ -129,8 +146,8 @@ fn drain_of_a_twin_is_stored_under_its_instance_and_follows_it_after_a_boot() {
     let mut host = Host::new("{}");
     host.with(&[twin("a", "a"), twin("b", "a")]);
     host.drain("@b");
-    let file = String::from_utf8_lossy(host.file.as_deref().expect("a drain is stored")).into_owned();
-    assert!(file.contains("service @a drained; ") && file.contains("service @a follows b"), "{file}");
+    let stored = &host.health.stored;
+    assert!(stored.contains("service @a drained; ") && stored.contains("service @a follows b"), "{stored}");
 
     let mut host = host.rebooted("{}");
     assert_eq!([host.with(&[]), host.with(&[registered("web", "a"), registered("web", "b")])], ["", "b"]);
@@ -158,7 +175,7 @@ fn container_drain_stays_with_its_container_until_that_is_removed() {
     assert_eq!(host.with(&[container("a", 2), container("old", 1)]), "old");
     host.with(&[]);
     host.give(Input::Removed(&Removal::Container(1)));
-    assert_eq!(host.file, None);
+    assert!(!host.health.stored.contains("drained"), "{}", host.health.stored);
 }
 
 #[test]
@@ -265,12 +282,6 @@ fn service_drain_covers_and_stores_every_spelling() {
 fn backup_restores_only_what_the_older_release_could_not_keep() {
     let rules =
         [("web", "a"), ("api", "b"), ("db", "c"), ("web", "absent")].map(|(name, id)| registered(name, id));
-    let mut host = Host::new(DB);
-    host.with(&rules);
-    for target in ["@a", "api", "db", "@absent"] {
-        host.drain(target);
-    }
-    host.with(&rules[..3]);
     for (stored, drained) in [
         ("", "a b absent"),
         ("service db drained", "db a b c absent"),
@@ -278,8 +289,33 @@ fn backup_restores_only_what_the_older_release_could_not_keep() {
         (&format!("service @c drained; {BY_0_4}"), "c absent"),
         (&format!("{BY_0_4}; drains complete"), ""),
     ] {
-        let mut upgraded = Host::start(DB, stored, host.file.clone(), ("1", 200), 10_100);
+        let mut upgraded = Host::start(DB, stored, Some(backup()), ("1", 200), 10_100);
         assert_eq!(upgraded.with(&rules), drained, "{stored}");
+    }
+}
+
+#[test]
+fn backup_is_removed_once_the_stored_snapshot_has_its_drains() {
+    let host = Host::start(DB, "", Some(backup()), ("1", 200), 10_100);
+    assert!(host.file.is_some(), "a crash could still lose the snapshot's new line");
+
+    let mut host = host.rebooted(DB);
+    assert_eq!(host.with(&[registered("web", "a")]), "a");
+    assert_eq!(host.file, None);
+}
+
+#[test]
+fn backup_that_cannot_be_removed_revives_no_ended_drain() {
+    let rules = [registered("web", "a")];
+    let mut host = Host::start(DB, "", Some(backup()), ("1", 200), 10_100);
+    assert_eq!(host.with(&rules), "a");
+    host.give(Input::DrainService(CLIENT, &"@a".into(), None));
+    assert_eq!(host.file, None);
+
+    for _ in 0..2 {
+        host.file = Some(backup());
+        host = host.rebooted(DB);
+        assert_eq!(host.with(&rules), "");
     }
 }
 
