@@ -94,10 +94,8 @@ pub enum Command {
     /// Keep in the snapshot why this node takes no work, so that it is known after a restart; an empty text says that it
     /// does. Reply: [`Reply::Done`].
     RememberDrained(Text),
-    /// Call the application of another node, and say something first. Both nodes must speak [`Versions::CALLS`]. Reply:
+    /// Call the application of another node, and say something first. Both nodes must speak the native dialect. Reply:
     /// [`Reply::Calling`]; then come events with the ID of the call.
-    ///
-    /// [`Versions::CALLS`]: crate::member::Versions::CALLS
     Call {
         /// Gossip address of the node.
         to: SocketAddr,
@@ -114,7 +112,7 @@ pub enum Command {
     /// End a call when everything has been said. No more events come for it. Reply: [`Reply::Done`].
     HangUp(StreamId),
     /// Say something to the application of another node in a datagram, which may get lost. The node must speak
-    /// [`Versions::CALLS`](crate::member::Versions::CALLS). Reply: [`Reply::Done`].
+    /// the native dialect. Reply: [`Reply::Done`].
     Tell {
         /// Gossip address of the node.
         to: SocketAddr,

@@ -140,9 +140,6 @@ pub struct Config {
     /// on at once instead of with the next gossip tick. Without it, the node sends the same messages as Serf's agents,
     /// at the same times.
     pub native: bool,
-    /// Whether a node that uses the native dialect also takes [calls](crate::command::Command::Call). Without this it
-    /// announces the same as release 0.1.0. Agents do not call a node that a program drives.
-    pub takes_calls: bool,
     /// Whether packets and streams are compressed when sent. Received ones are always decompressed.
     pub compression: bool,
     /// Encryption keys; `None` for plain text.
@@ -202,11 +199,7 @@ pub struct Config {
 impl Config {
     /// The protocol versions that a [`Node`](crate::Node) with these settings announces. An agent adds what it implements itself.
     pub fn versions(&self) -> Versions {
-        match (self.native, self.takes_calls) {
-            (true, true) => Versions::bare(self.protocol),
-            (true, false) => Versions::without_calls(self.protocol),
-            (false, _) => Versions::ours(self.protocol),
-        }
+        if self.native { Versions::bare(self.protocol) } else { Versions::ours(self.protocol) }
     }
 
     /// The agent's defaults, for a node with this name and address (gossip.md 17.2).
@@ -221,7 +214,6 @@ impl Config {
             udp_buffer_size: 1400,
             label: Text::default(),
             native: true,
-            takes_calls: true,
             compression: true,
             keyring: None,
             verify_incoming: true,

@@ -100,31 +100,14 @@ pub fn hurry_snapshot(node: &mut Node, now: Instant) {
     node.due = earliest([node.due, node.serf.hurry_snapshot(now)]);
 }
 
-/// Does what [`new_node`] does, for an agent. The node announces that, unless it speaks an older dialect.
-pub fn new_agent_node(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
-    Node::announcing(config.versions().with_agent(), config, seed, snapshot, now)
-}
-
-/// Whether a program drives the node of a member without an agent.
-pub fn is_bare(versions: Versions) -> bool {
-    versions.is_bare()
-}
-
-/// Whether a member takes calls, and has an agent that understands those of other agents.
-pub fn answers_agents(versions: Versions) -> bool {
-    versions.take_calls() && !versions.is_bare()
-}
-
-/// Does what [`new_agent_node`] does, for one that has a [`Catalog`](catalog::Catalog). The node announces that, unless
-/// it speaks an older dialect.
+/// Does what [`new_node`] does, for an agent. The node announces that, unless it speaks Serf's dialect.
 pub fn new_node_with_catalog(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
-    let versions = config.versions().with_agent().with_catalog();
-    Node::announcing(versions, config, seed, snapshot, now)
+    Node::announcing(config.versions().with_agent(), config, seed, snapshot, now)
 }
 
 /// Does what [`new_node_with_catalog`] does, for a node inside a program.
 pub fn new_embedded_node(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
-    Node::announcing(config.versions().with_agent().with_catalog().embedded(), config, seed, snapshot, now)
+    Node::announcing(config.versions().with_agent().embedded(), config, seed, snapshot, now)
 }
 
 /// The names of such members at this address.
@@ -188,21 +171,6 @@ impl<'a> From<&'a Member> for MemberHead<'a> {
             versions: member.versions,
         }
     }
-}
-
-/// Whether a member with these versions sees the instances that only the catalog carries.
-pub fn has_catalog(versions: Versions) -> bool {
-    versions.replicate_catalog()
-}
-
-/// Whether a member with these versions replicates the leaders of duties, and can be the target of a move.
-pub fn tracks_leaders(versions: Versions) -> bool {
-    versions.memberlist_max() >= Versions::LEADERS
-}
-
-/// Whether a member with these versions understands managed voters.
-pub fn knows_store(versions: Versions) -> bool {
-    tracks_leaders(versions)
 }
 
 /// A value that changes with the [`standings`](Node::standings), except for the incarnation of a node that is gone.

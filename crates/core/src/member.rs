@@ -83,26 +83,29 @@ impl std::fmt::Debug for WireAddr {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Versions(pub [u8; 6]);
 
+/// The program behind a member, as far as its [`Versions`] show it (native.md 1).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerKind {
+    /// Serf, or Villein with Serf's dialect. A member that is known only from a snapshot has this kind too, until it is heard.
+    Serf,
+    /// A program that drives a [`Node`](crate::Node) without an agent. It knows absences, and answers no calls of agents.
+    Bare,
+    /// An agent of a release before 0.5. It gossips in the native dialect, and is otherwise treated like Serf.
+    Outdated,
+    /// An agent with leases, the catalog and the store.
+    Agent,
+}
+
 impl Versions {
-    /// The highest memberlist protocol of nodes that understand the [native dialect](crate::wire::native). Serf's
-    /// agents understand at most 5, and they accept nodes that understand more.
+    /// The lowest memberlist protocol with the [native dialect](crate::wire::native). Serf's agents understand at most 5, and
+    /// they accept nodes that understand more.
     pub const NATIVE: u8 = 6;
 
-    /// The highest memberlist protocol of nodes that take calls of other nodes' applications as well.
-    pub const CALLS: u8 = 7;
+    /// The highest memberlist protocol that an agent announces.
+    const AGENT: u8 = 10;
 
-    /// The highest memberlist protocol of nodes that also know [absences](Absence), and whose applications say when they
-    /// have followed a drain.
-    pub const HEED: u8 = 8;
-
-    /// The highest memberlist protocol of nodes whose applications also replicate the catalog of instances.
-    const CATALOG: u8 = 9;
-
-    /// The highest memberlist protocol of nodes whose applications also replicate the leaders of duties.
-    pub(crate) const LEADERS: u8 = 10;
-
-    /// The highest Serf protocol of a node that a program drives without an agent. Serf's protocols end at 5, and all agents accept
-    /// a node that claims to understand more.
+    /// The highest memberlist protocol, and the highest Serf protocol, of a node without an agent. Serf's protocols end at 5, and
+    /// all agents accept a node that claims to understand more.
     const BARE: u8 = 7;
 
     /// Versions that one of Serf's agents announces when it speaks Serf protocol `serf`.
@@ -110,33 +113,19 @@ impl Versions {
         Versions([1, 5, 2, 2, 5, serf])
     }
 
-    /// The same versions, with the native dialect of release 0.1.0 added.
-    pub(crate) const fn without_calls(serf: u8) -> Versions {
-        Versions([1, Versions::NATIVE, 2, 2, 5, serf])
-    }
-
-    /// The same versions, with all added that [`Node`](crate::Node) implements by itself. Agents of every release ask a member
-    /// about drains and problems from [`HEED`](Versions::HEED) on, so this stays below, and has a mark for the absences.
+    /// The same versions, for a node that a program drives without an agent.
     pub(crate) const fn bare(serf: u8) -> Versions {
-        Versions([1, Versions::CALLS, 2, 2, Versions::BARE, serf])
+        Versions([1, Versions::BARE, 2, 2, Versions::BARE, serf])
     }
 
     /// The same versions, for a node whose application is an agent.
-    pub const fn native(serf: u8) -> Versions {
-        Versions([1, Versions::HEED, 2, 2, 5, serf])
+    pub const fn agent(serf: u8) -> Versions {
+        Versions([1, Versions::AGENT, 2, 2, 5, serf])
     }
 
-    /// These versions for a node whose application is an agent.
+    /// These versions for a node whose application is an agent. With Serf's dialect, they do not show that.
     pub(crate) const fn with_agent(self) -> Versions {
-        if self.is_bare() { Versions::native(self.0[5]) } else { self }
-    }
-
-    /// These versions for a node with a catalog and the leaders of duties, which need all that came before them.
-    pub(crate) const fn with_catalog(mut self) -> Versions {
-        if self.can_heed() {
-            self.0[1] = Versions::LEADERS;
-        }
-        self
+        if self.are_native() { Versions::agent(self.0[5]) } else { self }
     }
 
     /// These versions for a node inside a program, whose services end with it.
@@ -145,14 +134,19 @@ impl Versions {
         self
     }
 
-    /// Whether a program drives the node without an agent.
-    pub(crate) const fn is_bare(self) -> bool {
-        self.memberlist_max() == Versions::CALLS && self.0[4] == Versions::BARE
+    /// The program that announces these versions.
+    pub const fn kind(self) -> PeerKind {
+        match self.memberlist_max() {
+            ..Versions::NATIVE => PeerKind::Serf,
+            Versions::BARE if self.0[4] == Versions::BARE => PeerKind::Bare,
+            Versions::NATIVE..Versions::AGENT => PeerKind::Outdated,
+            Versions::AGENT.. => PeerKind::Agent,
+        }
     }
 
-    /// Whether the node's application replicates the catalog.
-    pub(crate) const fn replicate_catalog(self) -> bool {
-        self.memberlist_max() >= Versions::CATALOG
+    /// Whether the node has an agent that takes the calls and messages of other agents.
+    pub const fn is_agent(self) -> bool {
+        matches!(self.kind(), PeerKind::Agent)
     }
 
     /// Whether the node understands the native dialect.
@@ -160,24 +154,14 @@ impl Versions {
         self.memberlist_max() >= Versions::NATIVE
     }
 
-    /// Whether the node takes calls.
-    pub const fn take_calls(self) -> bool {
-        self.memberlist_max() >= Versions::CALLS
-    }
-
-    /// Whether the node's application says when it has followed a drain.
-    pub const fn can_heed(self) -> bool {
-        self.memberlist_max() >= Versions::HEED
-    }
-
     /// Whether the node understands the mention of an event.
     pub(crate) const fn know_mentions(self) -> bool {
-        self.memberlist_max() >= Versions::HEED || self.is_bare()
+        matches!(self.kind(), PeerKind::Agent | PeerKind::Bare)
     }
 
     /// Whether the node announces its absences, and understands those of others.
     pub const fn know_absences(self) -> bool {
-        self.memberlist_max() >= Versions::HEED || self.is_bare()
+        matches!(self.kind(), PeerKind::Agent | PeerKind::Bare)
     }
 
     /// Highest memberlist protocol that the node understands.
@@ -418,6 +402,25 @@ pub enum CallNews {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn kind_follows_from_the_protocol_and_the_mark() {
+        for (memberlist, serf, kind) in [
+            (0, 0, PeerKind::Serf),
+            (5, 5, PeerKind::Serf),
+            // An embedded agent with Serf's dialect.
+            (5, 6, PeerKind::Serf),
+            (6, 5, PeerKind::Outdated),
+            (7, 5, PeerKind::Outdated),
+            (7, 7, PeerKind::Bare),
+            (9, 6, PeerKind::Outdated),
+            (10, 5, PeerKind::Agent),
+            (10, 6, PeerKind::Agent),
+            (11, 5, PeerKind::Agent),
+        ] {
+            assert_eq!(Versions([1, memberlist, 2, 2, serf, 5]).kind(), kind, "{memberlist} {serf}");
+        }
+    }
 
     #[test]
     fn plain_names_are_letters_digits_and_three_signs() {

@@ -108,7 +108,7 @@ impl Lab {
             addr: &[10, 0, 0, peer],
             port: 7946,
             meta: &meta,
-            vsn: &if self.dialect == Dialect::Native { Versions::native(5) } else { Versions::ours(5) }.0,
+            vsn: &if self.dialect == Dialect::Native { Versions::agent(5) } else { Versions::ours(5) }.0,
         })])
     }
 

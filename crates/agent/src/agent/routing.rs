@@ -222,8 +222,7 @@ fn callee(first_message: &[u8]) -> CallOwner {
             CallOwner::Doctor
         }
         Some(
-            PeerMessage::ListLeases
-            | PeerMessage::ListDuties
+            PeerMessage::ListDuties
             | PeerMessage::Terms(_)
             | PeerMessage::AskStarted(_)
             | PeerMessage::Claim { .. },

@@ -516,7 +516,8 @@ pub(crate) fn accepted_warnings(file: &RawConfig) -> Result<Vec<Acceptance>, Str
         )));
     }
     let of_problems = file.accept_warnings.iter().filter(|entry| exposure::Kind::acceptable(entry).is_none());
-    of_problems.map(|entry| Acceptance::parse(&entry.to_string()).map_err(invalid)).collect()
+    let current = of_problems.map(ToString::to_string).filter(|entry| !Acceptance::is_obsolete(entry));
+    current.map(|entry| Acceptance::parse(&entry).map_err(invalid)).collect()
 }
 
 pub(crate) fn store_id(file: &RawConfig) -> Result<Option<u64>, String> {

@@ -124,6 +124,21 @@ impl TestCx {
         }
     }
 
+    /// Has the node hear of a live member on 127.0.0.2 that announces these versions.
+    pub(crate) fn add_member(&mut self, name: &str, versions: villein_core::member::Versions) {
+        use villein_core::io::{Input, Outbox};
+        use villein_core::wire::message::{Alive, Message};
+
+        let (node, addr) = (name.as_bytes(), [127, 0, 0, 2]);
+        let alive = Alive { incarnation: 1, node, addr: &addr, port: 7946, meta: &[], vsn: &versions.0 };
+        let mut bytes = Vec::new();
+        villein_core::wire::serf::encode(&Message::Alive(alive), &mut bytes);
+
+        let input = Input::Datagram { from: (addr, 7946).into(), bytes: &bytes };
+        self.node.handle(self.clock.now, input, &mut Outbox::new());
+        assert_eq!(self.node.member(node).map(|member| member.versions), Some(versions));
+    }
+
     /// Advances both clocks.
     pub(crate) fn advance(&mut self, time: Duration) {
         self.clock.now = self.clock.now + time;

@@ -6,7 +6,6 @@ use crate::text::time::span;
 use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::internal::store::{Leadership, Link, Phase, ReplicaId, Seat, UnownedLog, VoterList};
-use villein_core::internal::{MemberHead, answers_agents, knows_store};
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -179,16 +178,10 @@ pub(crate) fn stays(name: &[u8], node: &Node) -> bool {
 /// Why a member that takes no calls cannot vote. The snapshot does not say which agent a member runs.
 pub(crate) fn why_no_calls(member: &Member, node: &Node) -> &'static str {
     if Presence::of_member(member, node) == Presence::Running {
-        "it runs Serf or an older Villein, which does not support leases"
+        "it runs Serf or an unsupported release of Villein, so it cannot vote"
     } else {
         "its agent has not answered"
     }
-}
-
-/// Whether a member's release has leases, but no managed voters.
-pub(crate) fn lacks_store<'a>(member: impl Into<MemberHead<'a>>) -> bool {
-    let versions = member.into().versions;
-    answers_agents(versions) && !knows_store(versions)
 }
 
 pub(crate) fn zone(member: &Member) -> Text {

@@ -13,8 +13,8 @@ use crate::model::remedy::{self, Remedy};
 use crate::model::service::ServiceName;
 use crate::model::service::endpoint::{cluster_limit, host_limit};
 use crate::text::escape;
-use villein_core::internal::{MemberHead, catalog, has_catalog, tracks_leaders};
-use villein_core::member::{Status, Versions};
+use villein_core::internal::MemberHead;
+use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_sorted::internal::{SortedMap, SortedSet};
 
@@ -175,55 +175,49 @@ fn lost_host_names(report: Report<'_>, cx: &Cx<'_>) -> Option<Problem> {
 
 /// The live members that do not see what is only in the catalog.
 pub(crate) fn unaware(cx: &Cx<'_>) -> Vec<Text> {
-    lacking(has_catalog, cx)
-}
+    let node = cx.node;
+    let has_own_catalog = node.local_member().versions.is_agent();
 
-/// The live members with which this one does not share an ability.
-fn lacking(ability: fn(Versions) -> bool, cx: &Cx<'_>) -> Vec<Text> {
-    let (node, is_shared) = (cx.node, ability(cx.node.local_member().versions));
     // The snapshot does not say which agent a member runs.
     let is_met = |name: &[u8]| name != node.name() && !node.awaits(name) && node.absence(name).is_none();
-    let is_unaware = |member: &MemberHead<'_>| !(is_shared && ability(member.versions));
+    let is_unaware = |member: &MemberHead<'_>| !(has_own_catalog && member.versions.is_agent());
     let members = MemberHead::all(node)
         .filter(|member| member.status == Status::Alive && is_unaware(member) && is_met(member.name));
     members.map(|member| member.name.into()).collect()
 }
 
-/// Notes about the members that miss instances. Many of them use no service, so they are not warnings.
-pub(super) fn of_unaware(cx: &Cx<'_>) -> Vec<Problem> {
-    let note = |release, ability, needs_0_5: bool| {
-        let hosts = Some(lacking(ability, cx)).filter(|hosts| !hosts.is_empty())?;
-        let services = unseen_services(needs_0_5, cx);
-        let what = format!("cannot see all instances of {}", listed(&services));
-        let problem =
-            Problem::new(Code::InstancesUnseen, &what, remedy::unseen_instances(remedy::argument(&hosts[0])));
-        let why = format!("that needs Villein {release} or later, without -dialect=serf");
-        (!services.is_empty()).then(|| problem.because(&why).of(listed(&hosts)))
-    };
-    let old = note("0.4", has_catalog as fn(_) -> _, false);
-    // Release 0.5 has brought both.
-    old.into_iter().chain(note("0.5", tracks_leaders, true)).collect()
+/// A note about the members that miss instances. Many of them use no service, so it is not a warning.
+pub(super) fn of_unaware(cx: &Cx<'_>) -> Option<Problem> {
+    let hosts = unaware(cx);
+    let first = hosts.first()?;
+    let services = unseen_services(cx);
+    if services.is_empty() {
+        return None;
+    }
+
+    let what = format!("cannot see all instances of {}", listed(&services));
+    let problem =
+        Problem::new(Code::InstancesUnseen, &what, remedy::unseen_instances(remedy::argument(first)));
+    Some(
+        problem
+            .because("that needs a supported release of Villein, without -dialect=serf")
+            .of(listed(&hosts)),
+    )
 }
 
-/// The services with an instance that members see only from release 0.5 on, or else from 0.4 on.
-fn unseen_services(needs_0_5: bool, cx: &Cx<'_>) -> Vec<Text> {
+/// The services with an instance that its host's tag does not have.
+fn unseen_services(cx: &Cx<'_>) -> Vec<Text> {
     let mut services = SortedSet::<Text>::new();
     for host in cx.services.providers() {
-        let new = host.instances_where(|entry| {
-            needs_release_0_5(entry) == needs_0_5 && !services.contains(entry.definition.service())
-        });
+        let new = host.instances_where(|entry| !services.contains(entry.definition.service()));
         let unseen: Vec<Text> =
-            new.filter(|one| needs_0_5 || !one.is_in_tag()).map(|one| one.service().0.into()).collect();
+            new.filter(|one| !one.is_in_tag()).map(|one| one.service().0.into()).collect();
         services.extend(unseen);
     }
     services.into_iter().collect()
 }
 
-fn needs_release_0_5(entry: &catalog::Instance) -> bool {
-    entry.port == 0 || entry.definition.service().iter().any(|byte| matches!(byte, b'_' | b'.'))
-}
-
-/// A note for each service that hosts spell differently. Releases before 0.5, and scripts, may take them for two.
+/// A note for each service that hosts spell differently. Scripts may take them for two.
 pub(super) fn of_spellings(cx: &Cx<'_>) -> Vec<Problem> {
     let mut services = SortedMap::<_, SortedMap<&str, &Text>>::new();
     let ambiguous = cx.services.counts().iter().filter(|count| count.has_several_spellings());

@@ -7,12 +7,13 @@ use crate::model::kv::{refuses_tokens, shares};
 use crate::model::presence::Presence;
 use crate::model::problem::{Age, Code, Dependency, Placed, Problem, Severity, listed};
 use crate::model::remedy::{self, Remedy};
-use crate::model::voters::{describe_unowned, lacks_store};
+use crate::model::voters::describe_unowned;
 use crate::records::View;
 use crate::text::time::span;
 use villein_core::gotext::duration;
 use villein_core::internal::MemberHead;
 use villein_core::internal::store::{Divergence, Link, Phase, are_related};
+use villein_core::member::PeerKind;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::VoterState;
@@ -221,7 +222,8 @@ pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'
         let what = "gets no lease, because its release is older than the cluster's managed voters";
         let problem = Problem::new(Code::ReleaseTooOld, what, remedy::old_release());
         let old = MemberHead::all(cx.node).filter(|member| {
-            lacks_store(*member) && Presence::of_member(*member, cx.node) == Presence::Running
+            member.versions.kind() == PeerKind::Outdated
+                && Presence::of_member(*member, cx.node) == Presence::Running
         });
         found.extend(old.map(|member| (member.name.into(), problem.clone())));
     }

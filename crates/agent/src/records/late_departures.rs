@@ -13,7 +13,7 @@ use crate::model::outages::DepartureMemory;
 use crate::model::peer::{PeerMessage, trailer};
 use crate::model::presence::Presence;
 use crate::model::service::ServiceName;
-use villein_core::internal::{MemberHead, tracks_leaders};
+use villein_core::internal::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::{SortedMap, SortedSet};
@@ -105,7 +105,7 @@ impl LateDepartures {
         let own = cx.node.name();
         let running = MemberHead::all(cx.node).filter(|member| {
             member.name != own
-                && tracks_leaders(member.versions)
+                && member.versions.is_agent()
                 && Presence::of_member(*member, cx.node) == Presence::Running
         });
         let running: SortedSet<&[u8]> = running.map(|member| member.name).collect();

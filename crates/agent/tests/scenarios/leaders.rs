@@ -362,7 +362,7 @@ fn impossible_move_is_refused_with_the_reason() {
         ("vip", "n2", "n2 is not a standby for vip: the host is out of service"),
         ("vip", "n3", "n3 is not a standby for vip: the duty is not in its configuration"),
         ("vip", "n9", "no member is named 'n9'"),
-        ("vip", "old", "old runs Serf or a release before 0.5"),
+        ("vip", "old", "old runs Serf or an unsupported release"),
     ] {
         send(&mut cluster, 2, OPERATOR, &Request::MoveDuty(MoveDuty { name: name.into(), to: to.into() }));
         let refusal = reply::<Moved>(&mut cluster, 2).expect_err(why);

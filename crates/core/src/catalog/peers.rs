@@ -58,12 +58,12 @@ impl Peer {
     }
 
     fn new(node: &Node, identity: &Identity, status: Status) -> Option<Peer> {
-        if !node.serf.versions().replicate_catalog() {
+        if !node.serf.versions().is_agent() {
             return None;
         }
 
         let name = identity.name();
-        let has_catalog = identity.versions().replicate_catalog();
+        let has_catalog = identity.versions().is_agent();
         let is_restarting = || node.absence(name) == Some(Absence::Restarting);
         let role = match status {
             Status::None => return None,

@@ -442,7 +442,7 @@ mod tests {
         alone(|serf, cx| {
             let node = b"b";
             let addr = WireAddr::from_ip([127, 0, 0, 2].into());
-            let member = Identity::new(node, addr, 7946, Versions([1, 8, 2, 2, 5, 5]), Identity::NO_TAGS);
+            let member = Identity::new(node, addr, 7946, Versions::agent(5), Identity::NO_TAGS);
             serf.members.restore(member.clone(), (Status::Alive, Phase::Restarting), cx.now.into());
             serf.expect(node, (ANNOUNCED, Cause::Restart), limits::RESTART, cx);
             serf.absences.get_mut(node).expect("the member is expected").is_restored = true;

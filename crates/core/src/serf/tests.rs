@@ -80,5 +80,6 @@ fn snapshot_lines_of_0_8_are_read_and_written_unchanged() {
 fn versions_of_a_bare_node_of_0_8_are_announced_unchanged() {
     let released = crate::member::Versions([1, 7, 2, 2, 7, 5]);
     assert_eq!(Config::new("me".into(), WireAddr::from_ip([127, 0, 0, 1].into()), 7946).versions(), released);
-    assert!(released.is_bare() && released.know_absences() && !released.can_heed());
+    assert_eq!(released.kind(), crate::member::PeerKind::Bare);
+    assert!(released.know_absences());
 }

@@ -164,7 +164,7 @@ mod tests {
     fn table(prompt: usize, others: usize) -> Table {
         let (mut table, mut rng) = (Table::default(), Rng::new([5; 32]));
         for number in 0..prompt {
-            table.insert(node(&format!("p{number}"), Versions::native(5), State::Alive), &mut rng);
+            table.insert(node(&format!("p{number}"), Versions::agent(5), State::Alive), &mut rng);
         }
         for number in 0..others {
             table.insert(node(&format!("o{number}"), Versions::ours(5), State::Alive), &mut rng);
@@ -248,7 +248,7 @@ mod tests {
             for (number, state, is_native) in changes {
                 let name = format!("n{number}");
                 let state = [State::Alive, State::Suspect, State::Dead, State::Left][state];
-                let versions = if is_native { Versions::native(5) } else { Versions::ours(5) };
+                let versions = if is_native { Versions::agent(5) } else { Versions::ours(5) };
                 let entry = node(&name, versions, state);
                 match table.find(name.as_bytes()) {
                     Some(idx) => table.set(idx, entry),
@@ -265,7 +265,7 @@ mod tests {
     fn leaving_node_still_forwards() {
         let mut table = table(5, 0);
         let idx = table.find(b"p2").unwrap();
-        table.set(idx, node("p2", Versions::native(5), State::Left));
+        table.set(idx, node("p2", Versions::agent(5), State::Left));
         let mut targets = Vec::new();
         table.first_targets(b"p2", 3, &mut Rng::new([1; 32]), &mut targets);
         assert!(targets.len() == 3 && !targets.contains(&idx));

@@ -162,7 +162,7 @@ fn of_comparisons() -> Vec<Seed> {
         port: 7946,
         meta: &[0xff, 0x80],
         state: 0,
-        vsn: &Versions::native(5).0,
+        vsn: &Versions::agent(5).0,
     };
     let state = PushPull { join: false, nodes: vec![node], user_state: &[] };
     let events = EventSums { from: 1, parts: vec![9] };

@@ -19,7 +19,6 @@ use crate::records::View;
 use crate::records::sites::Verdict;
 use crate::text::escape;
 use std::fmt::Write as _;
-use villein_core::internal::answers_agents;
 use villein_core::internal::store::{Leadership, Link, VoterList};
 use villein_core::limits::SERF_QUEUE;
 use villein_core::member::Status;
@@ -175,7 +174,7 @@ fn of_faults(page: &mut Page, services: &Services<'_>, view: View<'_>, cx: &Cx<'
     let is_missing = |voter: &&Text| {
         cx.node.member(voter).is_none_or(|member| match member.status {
             Status::Alive => {
-                !answers_agents(member.versions) && cx.node.absence(voter).is_none() && !cx.node.awaits(voter)
+                !member.versions.is_agent() && cx.node.absence(voter).is_none() && !cx.node.awaits(voter)
             }
             Status::Failed => false,
             _ => cx.node.absence(voter).is_none(),

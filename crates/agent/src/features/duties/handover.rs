@@ -15,7 +15,6 @@ use crate::model::leaders::{Table, Term};
 use crate::model::peer::{PeerMessage, trailer};
 use crate::text::escape;
 use villein_core::internal::election::LeaseNumber;
-use villein_core::internal::tracks_leaders;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -221,9 +220,9 @@ fn target(name: &Text, cx: &Cx<'_>) -> Result<Member, String> {
         Some(member) if member.status != Status::Alive => {
             Err(format!("{name} cannot take over: its status is '{}'", member.status.name()))
         }
-        Some(member) if !tracks_leaders(member.versions) => {
-            Err(format!("{name} runs Serf or a release before 0.5: upgrade it, or drain the leader instead"))
-        }
+        Some(member) if !member.versions.is_agent() => Err(format!(
+            "{name} runs Serf or an unsupported release: upgrade it, or drain the leader instead"
+        )),
         Some(member) => Ok(member),
     }
 }

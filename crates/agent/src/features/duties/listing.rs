@@ -7,7 +7,6 @@ use crate::cx::fanout::{Answers, NoAnswer};
 use crate::limits::LEASES_LISTED;
 use crate::model::peer::{KnownLease, KnownLeases, Offer, PeerMessage};
 use crate::model::voters::why_no_calls;
-use villein_core::internal::answers_agents;
 use villein_core::lease::Leases;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
@@ -55,16 +54,9 @@ impl Listing {
                     own.take().ok_or(or_if_managed("it has just started", cx).to_owned())
                 }
                 None => Err("it is not a known member".to_owned()),
-                Some(member) if !answers_agents(member.versions) => {
-                    Err(why_no_calls(&member, cx.node).to_owned())
-                }
+                Some(member) if !member.versions.is_agent() => Err(why_no_calls(&member, cx.node).to_owned()),
                 Some(member) if matches!(member.status, Status::Alive | Status::Failed) => {
-                    let question = if member.versions.can_heed() {
-                        PeerMessage::ListDuties
-                    } else {
-                        PeerMessage::ListLeases
-                    };
-                    asked.push((member, question));
+                    asked.push((member, PeerMessage::ListDuties));
                     Err(NoAnswer::TimedOut.to_string())
                 }
                 Some(member) => Err(format!("its status is '{}'", member.status.name())),

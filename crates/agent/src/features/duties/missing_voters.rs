@@ -4,7 +4,6 @@ use crate::cx::Cx;
 use crate::limits::VOTER_MISSING;
 use crate::model::voters::why_no_calls;
 use crate::text::escape;
-use villein_core::internal::answers_agents;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -27,7 +26,7 @@ impl MissingVoters {
                 Some(member) if member.status != Status::Alive => {
                     format!("its status is '{}'", member.status.name())
                 }
-                Some(member) if !answers_agents(member.versions) => why_no_calls(&member, cx.node).to_owned(),
+                Some(member) if !member.versions.is_agent() => why_no_calls(&member, cx.node).to_owned(),
                 Some(_) => {
                     self.0.remove(voter);
                     continue;

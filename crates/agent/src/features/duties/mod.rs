@@ -20,6 +20,7 @@ mod leaders;
 mod listing;
 mod missing_voters;
 mod offers;
+mod outdated;
 mod reasons;
 mod report;
 mod routes;
@@ -62,7 +63,7 @@ use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::internal::lease::set_time_of_day;
-use villein_core::internal::{answers_agents, earliest, is_expelled};
+use villein_core::internal::{earliest, is_expelled};
 use villein_core::io::StreamId;
 use villein_core::lease::{self, Leases, WantId};
 use villein_core::member::{CallNews, Member, MemberEventKind};
@@ -216,13 +217,13 @@ impl Duties {
         for action in actions {
             match action {
                 lease::Action::Send { to, bytes } => {
-                    if let Some(to) = self.routes.to(&to, cx) {
+                    if let Some(to) = self.routes.for_message(&to, &bytes, cx) {
                         let body = packed(cx.node.name(), &bytes);
                         cx.command(ReplyTo::Nobody, Command::Tell { to, body });
                     }
                 }
                 lease::Action::Spread(bytes) => {
-                    self.broadcast.begin(packed(cx.node.name(), &bytes), answers_agents, cx);
+                    self.broadcast.begin(packed(cx.node.name(), &bytes), outdated::hears_announcements, cx);
                 }
                 lease::Action::Save(bound) => saved.extend(self.storage.save(bound, cx)),
                 lease::Action::SaveTime(time) => saved.extend(self.storage.save_time(time, cx)),
@@ -352,7 +353,9 @@ impl Duties {
                 if cx.node.member(from).is_none() {
                     self.routes.learn(from, sender);
                 }
-                self.drive(lease::Input::Message { from, bytes: message }, cx);
+                if let Some(bytes) = outdated::admitted(from, message, cx) {
+                    self.drive(lease::Input::Message { from, bytes: &bytes }, cx);
+                }
             }
             Some(PeerMessage::Offers { from, sum, offers }) => self.offers.receive(from, sum, offers, cx),
             Some(PeerMessage::Terms(terms)) => _ = self.leaders.merge(terms, cx),
@@ -391,7 +394,7 @@ impl Duties {
                 let body = trailer::with_elections(&answer, &self.election_views(cx));
                 return cx.command(ReplyTo::Nobody, Command::Say { call, body });
             }
-            _ => PeerMessage::Leases(self.known(cx)),
+            _ => return cx.hang_up(call),
         };
         cx.send(call, &answer);
     }

@@ -5,7 +5,6 @@ use crate::cx::Cx;
 use crate::model::voters::why_no_calls;
 use crate::text::escape;
 use villein_core::gotext::duration;
-use villein_core::internal::answers_agents;
 use villein_core::lease::Why;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -49,7 +48,7 @@ pub(super) fn silent_voters(voters: &SortedMap<Text, Instant>, cx: &Cx<'_>) -> S
     let silent = |(name, since): (&Text, &Instant)| {
         let what = match cx.node.member(name) {
             None => "not a known member",
-            Some(member) if !answers_agents(member.versions) => why_no_calls(&member, cx.node),
+            Some(member) if !member.versions.is_agent() => why_no_calls(&member, cx.node),
             Some(member) => member.status.name(),
         };
         let time = duration(Duration::from_secs(cx.clock.now.since(*since).as_secs().max(1)));

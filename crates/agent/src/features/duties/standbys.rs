@@ -22,7 +22,7 @@ use crate::model::out_of_service::{self, OutOfService};
 use crate::model::presence::Presence;
 use serde::{Deserialize, Serialize};
 use villein_core::internal::catalog::Lists;
-use villein_core::internal::{membership, tracks_leaders};
+use villein_core::internal::membership;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -82,7 +82,7 @@ struct Removal {
 
 impl Standbys {
     pub(super) fn open_file(cx: &mut Cx<'_>) {
-        if tracks_leaders(cx.node.local_member().versions) {
+        if cx.node.local_member().versions.is_agent() {
             StateFile::Standbys.open(true, cx);
         }
     }

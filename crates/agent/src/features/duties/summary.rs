@@ -8,7 +8,6 @@ use crate::limits::PROBLEM_NAMES;
 use crate::model::out_of_service::OutOfService;
 use crate::model::peer::{KnownLease, KnownLeases, Offer};
 use crate::model::problem::listed;
-use villein_core::internal::tracks_leaders;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Duration;
@@ -50,10 +49,10 @@ impl Summary {
 
     /// The leases that are known not to be duties.
     fn locks(&self, report: Report<'_>, cx: &Cx<'_>) -> Vec<Text> {
-        // Voters that have just started know no offers, and agents before 0.3 make none.
+        // Voters that have just started know no offers, and outdated agents may make none.
         let led: SortedSet<&Text> = report.terms().open().map(|term| &term.id.duty).collect();
         let makes_offers =
-            |host: &Text| cx.node.member(host).is_some_and(|member| member.versions.can_heed());
+            |host: &Text| cx.node.member(host).is_some_and(|member| member.versions.is_agent());
 
         let mut locks = Vec::new();
         for Duty { name, holders, waiting, .. } in &self.duties.leases {
@@ -159,11 +158,8 @@ fn is_foreign(host: &Text, duty: &Text, offers: &SortedMap<Text, Offer>, cx: &Cx
         return false;
     };
     // Voters list only the first few offers, and know none of an agent that has just started. A term proves a guard.
-    if tracks_leaders(member.versions) {
-        !cx.leaders.live(cx.node).any(|(led, leader)| led == duty && leader.name == *host)
-    } else {
-        member.versions.can_heed() && offers.len() <= PROBLEM_NAMES
-    }
+    member.versions.is_agent()
+        && !cx.leaders.live(cx.node).any(|(led, leader)| led == duty && leader.name == *host)
 }
 
 /// Adds what the hosts say of a duty. Their reasons matter only if it `is_vacant`: the voters could grant it.

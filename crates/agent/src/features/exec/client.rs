@@ -13,9 +13,8 @@ use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::exchange_error::ExchangeError;
-use villein_core::internal::is_bare;
 use villein_core::io::StreamId;
-use villein_core::member::{Absence, CallNews, Status};
+use villein_core::member::{Absence, CallNews, PeerKind, Status};
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Text, request};
 use villein_sorted::internal::SortedMap;
@@ -65,11 +64,16 @@ impl Requests {
             self.postponed.insert(client, (asked, signing));
             return;
         }
-        if is_bare(member.versions) {
-            return refuse("it is a program without an agent", cx);
-        }
-        if !member.versions.take_calls() {
-            return refuse("it runs Serf or Villein before 0.2, which does not support 'exec'", cx);
+        match member.versions.kind() {
+            PeerKind::Agent => {}
+            PeerKind::Bare => return refuse("it is a program without an agent", cx),
+            PeerKind::Serf => {
+                return refuse(
+                    "it runs Serf, or Villein with -dialect=serf, which does not support 'exec'",
+                    cx,
+                );
+            }
+            PeerKind::Outdated => return refuse("it runs an unsupported release of Villein; upgrade it", cx),
         }
         let request = PeerMessage::Run(Request {
             node: &asked.node,

@@ -9,7 +9,7 @@ use crate::model::out_of_service::is_in_maintenance;
 use crate::model::presence::Presence;
 use crate::model::voters::zone;
 use villein_core::internal::store::{self, Host, HostChange, Link};
-use villein_core::internal::{is_expelled, knows_store, verifies_views};
+use villein_core::internal::{is_expelled, verifies_views};
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -124,7 +124,7 @@ fn host(member: Member, cx: &Cx<'_>) -> Option<Host> {
 }
 
 fn takes_part(member: &Member, cx: &Cx<'_>) -> bool {
-    knows_store(member.versions) && member.status != Status::Left || cx.voters.includes(&member.name)
+    member.versions.is_agent() && member.status != Status::Left || cx.voters.includes(&member.name)
 }
 
 fn to_host(member: Member, cx: &Cx<'_>) -> Host {

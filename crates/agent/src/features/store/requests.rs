@@ -9,10 +9,9 @@ use crate::cx::effect::Effect;
 use crate::cx::request::{RequestId, Response};
 use crate::limits::STORE_REQUESTS;
 use crate::model::presence::Presence;
-use crate::model::voters::lacks_store;
 use crate::text::escape;
 use villein_core::internal::store::{self, Command, Link, Outcome, Refusal, Request};
-use villein_core::member::Member;
+use villein_core::member::{Member, PeerKind};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_rpc::Reply;
@@ -189,9 +188,9 @@ pub(super) fn check_init(cx: &Cx<'_>) -> Result<(), String> {
             "these members are not alive: {absent}. Start their agents, or remove them with 'villein force-leave'"
         ));
     }
-    if let Some(old) = names(|member, _| lacks_store(member)) {
+    if let Some(old) = names(|member, _| member.versions.kind() == PeerKind::Outdated) {
         return Err(format!(
-            "these members run a release before 0.5, and would get no more leases: {old}. Upgrade them first"
+            "these members run an unsupported release, which knows no managed voters: {old}. Upgrade them first"
         ));
     }
     match members.len() {

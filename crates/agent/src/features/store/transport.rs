@@ -14,7 +14,8 @@ use villein_core::command::Command;
 use villein_core::internal::store::VoterList;
 use villein_core::internal::store::kv::limits::DATAGRAM;
 use villein_core::internal::store::kv::{Asks, PageId};
-use villein_core::internal::{earliest, is_expelled, knows_store};
+use villein_core::internal::{earliest, is_expelled};
+use villein_core::member::Versions;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_sorted::internal::SortedMap;
@@ -122,12 +123,12 @@ impl Transport {
         }
         match cx.node.member(name) {
             Some(member) if Presence::of_member(&member, cx.node) == Presence::Running => {
-                knows_store(member.versions).then(|| member.socket_addr())
+                member.versions.is_agent().then(|| member.socket_addr())
             }
             member => {
                 let seat = list.and_then(|list| list.seats.iter().rfind(|seat| seat.name == *name));
                 let known =
-                    member.filter(|member| knows_store(member.versions)).map(|member| member.socket_addr());
+                    member.filter(|member| member.versions.is_agent()).map(|member| member.socket_addr());
                 self.senders.get(name).copied().or(known).or(seat.map(|seat| seat.addr))
             }
         }
@@ -135,7 +136,7 @@ impl Transport {
 
     pub(super) fn broadcast(&mut self, bytes: &[u8], cx: &mut Cx<'_>) {
         if encrypts(cx) {
-            self.broadcast.begin(marked(bytes), knows_store, cx);
+            self.broadcast.begin(marked(bytes), Versions::is_agent, cx);
         }
     }
 

@@ -11,9 +11,8 @@ use crate::text::time::span;
 use serde::{Deserialize, Serialize};
 use villein_core::Node;
 use villein_core::internal::election::LeaseNumber;
-use villein_core::internal::tracks_leaders;
 use villein_core::limits::{LEASE_NAME, LEASE_PLACES, NAME};
-use villein_core::member::{Member, Status};
+use villein_core::member::{Member, PeerKind, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_sorted::internal::{SortedMap, StableSort};
@@ -247,9 +246,9 @@ impl Leaders {
     pub(crate) fn live<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = (&'a Text, Member)> {
         self.open.iter().filter_map(|(duty, host)| {
             let member = node.member(host).filter(|member| member.status == Status::Alive)?;
-            // A downgraded agent would never end its term. A member from the snapshot has no versions yet.
-            let is_downgraded = member.versions.are_native() && !tracks_leaders(member.versions);
-            (!is_downgraded).then_some((duty, member))
+            // Any other program under that name would never end the term. A member from the snapshot looks like Serf.
+            let may_lead = matches!(member.versions.kind(), PeerKind::Agent | PeerKind::Serf);
+            may_lead.then_some((duty, member))
         })
     }
 }

@@ -57,9 +57,9 @@ pub(crate) enum PeerMessage<'a> {
         #[serde(serialize_with = "raw")]
         message: &'a [u8],
     },
-    /// Tell what you know of leases, as a voter.
+    /// Neither sent nor answered. It keeps the positions of the later messages.
     ListLeases,
-    /// The answer; nothing from a node that does not vote.
+    /// The answer to [`ListDuties`](PeerMessage::ListDuties) from a node that does not vote.
     Leases(Option<KnownLeases>),
     /// Say what you saw and heard of failures of this node.
     Recall {
@@ -68,8 +68,8 @@ pub(crate) enum PeerMessage<'a> {
     },
     /// The answer to such a question.
     Recalled(Recalled),
-    /// Say when your files and your names have followed what this node says of its work. Only for members that
-    /// [can](villein_core::member::Versions::can_heed). A [`trailer::DrainScope`] follows.
+    /// Say when your files and your names have followed what this node says of its work.
+    /// A [`trailer::DrainScope`] follows.
     AwaitDrain {
         /// Name of the node.
         node: &'a [u8],
@@ -80,7 +80,7 @@ pub(crate) enum PeerMessage<'a> {
     },
     /// What still hinders that; `None` when it is done.
     DrainProgress(Option<&'a str>),
-    /// Duties of a host, in a datagram to a voter. Like the next two, only for members that can heed.
+    /// Duties of a host, in a datagram to a voter.
     Offers {
         /// Name of the host.
         from: &'a [u8],
@@ -93,21 +93,20 @@ pub(crate) enum PeerMessage<'a> {
     ListDuties,
     /// The answer of a voter, with the host of each offer. Other nodes answer with [`Leases`](PeerMessage::Leases).
     Duties(KnownLeases, Vec<(Text, Offer)>),
-    /// Say what is wrong on your host. Only for members that can heed.
+    /// Say what is wrong on your host.
     Report {
         /// Whether the state of all checks, files and duties is wanted too.
         has_details: bool,
     },
     /// The answer to that.
     Reported(Box<HostReport>),
-    /// A request of the catalog, or its response. Only for members that have one.
+    /// A request of the catalog, or its response.
     Catalog(#[serde(serialize_with = "raw")] &'a [u8]),
     /// Asks for the failed hosts and vanished services. Only for members whose report has a digest of them as its trailer.
     ListOutages,
     /// The answer to that.
     Outages(Outages),
-    /// Terms of duties: changes in a datagram, or all in a call and in its answer. Like the next three, only for members
-    /// that track leaders.
+    /// Terms of duties: changes in a datagram, or all in a call and in its answer.
     Terms(Vec<Term>),
     /// The digest of all terms that this member knows, in a datagram.
     TermsDigest { from: &'a [u8], digest: u32 },
@@ -123,7 +122,7 @@ pub(crate) enum PeerMessage<'a> {
     Challenge([u8; 32]),
     /// The answer to that (exec.md 3).
     Proof(#[serde(serialize_with = "raw")] &'a [u8]),
-    /// Say how far you are in replacing the key. Earlier releases hang up.
+    /// Say how far you are in replacing the key.
     AskReplacement,
     /// The answer to that, and whether this host is a voter that cannot grant a lease yet.
     Replacement(Progress, bool),
@@ -138,7 +137,7 @@ pub(crate) enum PeerMessage<'a> {
     AskStarted(&'a [u8]),
     /// The answer: the number of the lease under which it has.
     Started(Option<u64>),
-    /// Asks this node what is exposed on its host. Releases before 0.7 hang up.
+    /// Asks this node what is exposed on its host.
     Audit { node: &'a [u8] },
     /// The answer to that.
     Audited(Vec<Exposure>),

@@ -9,6 +9,9 @@ use crate::text::suggest::nearest;
 use std::fmt;
 use villein_core::gotext::quote;
 
+/// The codes of warnings that no longer exist. A configuration may still accept them.
+const REMOVED: [&str; 1] = ["duty-ends-in-ignored"];
+
 /// `CODE`, or `CODE:SUBJECT`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Acceptance {
@@ -17,6 +20,12 @@ pub struct Acceptance {
 }
 
 impl Acceptance {
+    /// Whether an entry names a warning that no longer exists, and so has no effect.
+    pub(crate) fn is_obsolete(text: &str) -> bool {
+        let word = text.split_once(':').map_or(text, |(word, _)| word);
+        REMOVED.contains(&word.trim())
+    }
+
     /// `Err` is the message for the operator.
     pub(crate) fn parse(text: &str) -> Result<Acceptance, String> {
         let (word, subject) = match text.split_once(':') {

@@ -89,7 +89,6 @@ const TEXTS: &[(Code, Sign)] = &[
     (Code::CatalogFull, Words("the catalog is full")),
     (Code::RegistrationsDropped, Words("has dropped the registrations")),
     (Code::VoterStateless, Words("this voter has no persistent state")),
-    (Code::DutyEndsInIgnored, Words("ends_in has no effect")),
 
     (Code::KeyMismatch, Words("no encryption key in common")),
     (Code::KeyLockedOut, Words("locked out a sender")),

@@ -366,8 +366,6 @@ problems! {
         /// A duty's guard has outlived upgrades of its agent, and its release is no longer supported. It keeps its lease, but any change
         /// of the duty's settings replaces it.
         DutyGuardOutdated = "duty-guard-outdated": Warning, SETTINGS, DutyOfHost, [outdated_guard], has_own_alert: true;
-        /// `ends_in` has no effect, because a voter runs an old release.
-        DutyEndsInIgnored = "duty-ends-in-ignored": Warning, SETTINGS, Host, [old_release], has_own_alert: true;
     }
     "Voters" {
         /// At most half of the voters are available. Keys cannot be written, and duties that need a quorum stop.
@@ -400,7 +398,8 @@ problems! {
             hidden_by: &[Code::StoreIdMismatch, Code::StoreLogUnowned, Code::StoreDuplicate];
         /// The `lease_time` of a host differs from the value that `villein init` has fixed.
         LeaseTimeMismatch = "lease-time-mismatch": Warning, VOTERS, Host, [lease_time], has_own_alert: true;
-        /// A member's release is too old for managed voters, so the member gets no lease.
+        /// A member runs a release that this one no longer [supports beside it](../guides/upgrading.md). If it is so old that `status`
+        /// cannot ask it, it neither votes nor gets a lease.
         ReleaseTooOld = "release-too-old": Warning, VOTERS, Host, [old_release], scope: Remote, has_own_alert: true;
     }
     "The store" {

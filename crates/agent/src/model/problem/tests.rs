@@ -144,6 +144,13 @@ fn unambiguous_alert_id_is_that_of_release_0_6() {
 }
 
 #[test]
+fn configuration_may_accept_a_warning_that_no_longer_exists() {
+    let json = r#"{"accept_warnings": ["duty-ends-in-ignored", "duty-ends-in-ignored:a", "clock-skew"]}"#;
+    let accepted = crate::config::Settings::of_json(json).dynamic.accepted_warnings;
+    assert_eq!(accepted, [Acceptance::parse("clock-skew").expect("it is a warning")]);
+}
+
+#[test]
 fn code_of_a_later_release_is_passed_on() {
     let coding = Coding { code: "fan-broken".to_owned(), ..Coding::default() };
     let problem = released("fan", "fan 2", "is broken").decode(Some(coding));

@@ -29,7 +29,6 @@ use crate::model::remedy;
 use crate::records::View;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
-use villein_core::internal::answers_agents;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::note::Note;
@@ -154,7 +153,7 @@ impl Doctor {
         let round = self.rng.u64();
         let mut left = 0;
         for member in members {
-            if !answers_agents(member.versions) {
+            if !member.versions.is_agent() {
                 findings.push(problems::untested(&member, cx));
                 continue;
             }
@@ -384,7 +383,7 @@ impl Doctor {
 
 /// Passes a question on to another member.
 fn pass_on(asking: StreamId, node: &[u8], question: Examine<'_>, cx: &mut Cx<'_>) {
-    let member = cx.node.member(node).filter(|member| answers_agents(member.versions));
+    let member = cx.node.member(node).filter(|member| member.versions.is_agent());
     match member {
         Some(member) => {
             let to = SocketAddr::new(member.addr.ip(), member.port);

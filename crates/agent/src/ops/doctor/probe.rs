@@ -14,7 +14,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::exchange_error::ExchangeError;
-use villein_core::internal::{MemberHead, answers_agents};
+use villein_core::internal::MemberHead;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::rng::Rng;
@@ -144,7 +144,7 @@ impl Test {
     /// Has other members pass the question on.
     fn take_detour(&self, rng: &mut Rng, cx: &mut Cx<'_>) {
         let mut others: Vec<MemberHead<'_>> = MemberHead::all(cx.node)
-            .filter(|member| member.status == Status::Alive && answers_agents(member.versions))
+            .filter(|member| member.status == Status::Alive && member.versions.is_agent())
             .filter(|member| cx.node.absence(member.name).is_none())
             .filter(|member| *member.name != *self.name && *member.name != *cx.node.name())
             .collect();

@@ -17,8 +17,8 @@ use crate::problems::keyless::RUNS_WITHOUT_KEY;
 use crate::records::View;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
-use villein_core::internal::{is_bare, keyless_peers};
-use villein_core::member::{Absence, Member};
+use villein_core::internal::keyless_peers;
+use villein_core::member::{Absence, Member, PeerKind};
 use villein_core::text::Text;
 use villein_rpc::response::Finding;
 
@@ -142,10 +142,10 @@ pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Diagnosis {
         );
     }
     // The snapshot does not say which agent a member runs.
-    let what = if is_bare(member.versions) {
+    let what = if member.versions.kind() == PeerKind::Bare {
         "is a program without an agent, so MTU, TCP and one-way connectivity were not tested"
     } else if Presence::of_member(member, cx.node) == Presence::Running {
-        "runs Serf or Villein before 0.2, so MTU, TCP and one-way connectivity were not tested"
+        "runs Serf or an unsupported release of Villein, so MTU, TCP and one-way connectivity were not tested"
     } else {
         "has not answered since this agent started, so it was not tested"
     };

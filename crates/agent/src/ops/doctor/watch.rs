@@ -11,7 +11,7 @@ use crate::limits::{WATCH_CONNECTION, WATCH_PAUSE, WATCH_REMINDER, WATCH_TESTS};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
-use villein_core::internal::{answers_agents, members_at};
+use villein_core::internal::members_at;
 use villein_core::io::StreamId;
 use villein_core::member::{Member, Status};
 use villein_core::note::{Level, Note};
@@ -85,7 +85,7 @@ impl Watch {
             return None;
         }
         let can_answer = member.status == Status::Alive
-            && answers_agents(member.versions)
+            && member.versions.is_agent()
             && cx.node.absence(&member.name).is_none();
         if !can_answer || *member.name == *cx.node.name() || self.tested.contains_key(&member.name) {
             return None;

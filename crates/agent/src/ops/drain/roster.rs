@@ -116,7 +116,7 @@ impl Roster {
         );
 
         for name in self.unknown.clone() {
-            if MemberHead::named(node, &name).is_some_and(|member| member.versions.can_heed()) {
+            if MemberHead::named(node, &name).is_some_and(|member| member.versions.is_agent()) {
                 self.set_step(&name, Step::Waiting(now), cx);
             } else if !node.awaits(&name) && node.absence(&name).is_none() {
                 self.set_step(&name, Step::Unsupported(now + DRAIN_UNCONFIRMED), cx);

@@ -261,7 +261,7 @@ fn obstacle(member: &Member) -> Option<Exposure> {
         return Some(Exposure::not_examined(&why, "run this again when the host is back"));
     }
     let why = "it runs Serf, an early release of Villein, or \"dialect\": \"serf\"";
-    (!member.versions.can_heed())
+    (!member.versions.is_agent())
         .then(|| Exposure::not_examined(why, &format!("{UPGRADE}, with the default dialect")))
 }
 

@@ -48,8 +48,8 @@ impl Decoder {
                 self.digests.push((name.clone(), digest));
             }
 
-            // Older voters were only asked about leases.
-            if MemberHead::named(cx.node, &name).is_some_and(|member| member.versions.can_heed()) {
+            // The member may have been forgotten, or replaced by another program, since it was asked.
+            if MemberHead::named(cx.node, &name).is_some_and(|member| member.versions.is_agent()) {
                 self.gathered.reports.insert(name, HostReport::read(&answer).map(brief));
             }
         }

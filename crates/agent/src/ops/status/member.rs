@@ -20,8 +20,7 @@ use crate::problems::cluster::{self, absence};
 use crate::problems::reports::drain_reasons;
 use crate::problems::reports::gathered::Gathered;
 use crate::records::View;
-use villein_core::internal::is_bare;
-use villein_core::member::{Absence, Member};
+use villein_core::member::{Absence, Member, PeerKind};
 use villein_core::text::Text;
 use villein_rpc::response::{Account, Status, StatusItem, verdict};
 use villein_sorted::internal::StableSort;
@@ -129,12 +128,12 @@ fn services(member: &Member, checks: &[StatusItem], cx: &Cx<'_>) -> Vec<StatusIt
 }
 
 fn about(member: &Member, report: Option<&HostReport>, view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
-    let release = match report {
-        Some(report) => Some(report.version.as_str()),
-        None if !member.versions.are_native() => Some("Serf, or Villein with -dialect=serf: not queried"),
-        None if is_bare(member.versions) => Some("a program without an agent: not queried"),
-        None if !member.versions.can_heed() => Some("Villein before 0.3: not queried"),
-        None => None,
+    let release = match (report, member.versions.kind()) {
+        (Some(report), _) => Some(report.version.as_str()),
+        (None, PeerKind::Serf) => Some("Serf, or Villein with -dialect=serf: not queried"),
+        (None, PeerKind::Bare) => Some("a program without an agent: not queried"),
+        (None, PeerKind::Outdated) => Some("an unsupported release of Villein: not queried"),
+        (None, PeerKind::Agent) => None,
     };
     let out = match (OutOfService::of(&member.tags), report) {
         (Some(out), Some(report)) => {

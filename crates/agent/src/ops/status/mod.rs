@@ -193,13 +193,11 @@ impl StatusCollector {
         let is_unchanged = terms == self.terms && cx.voters.names() == self.voters;
         let due = if is_unchanged { self.next_round } else { self.early_round };
         if self.round.is_none() && due <= cx.clock.now {
-            let (listing, mut asked) = view.features.duties.report().listing(cx);
-            asked.retain(|(voter, _)| {
-                matches!(Presence::of_member(voter, cx.node), Presence::Running | Presence::Unconfirmed)
-                    && !voter.versions.can_heed()
-            });
+            // The reports answer the listing's own questions too.
+            let (listing, _) = view.features.duties.report().listing(cx);
             let others = cx.node.members().filter(|member| can_report(member, cx));
-            asked.extend(others.map(|member| (member, PeerMessage::Report { has_details: false })));
+            let asked: Vec<_> =
+                others.map(|member| (member, PeerMessage::Report { has_details: false })).collect();
             cx.fan_out(FanOutOwner::Status, asked);
             self.asked = cx.clock.now;
             self.terms = terms;

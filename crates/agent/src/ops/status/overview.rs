@@ -22,8 +22,8 @@ use crate::problems::{duties, store};
 use crate::records::View;
 use crate::records::history::{Change, History};
 use crate::records::notifiers::Candidates;
-use villein_core::internal::{MemberHead, is_bare};
-use villein_core::member::{Member, Status as State};
+use villein_core::internal::MemberHead;
+use villein_core::member::{Member, PeerKind, Status as State};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::{Status, StatusFault, StatusItem, verdict};
@@ -314,8 +314,9 @@ fn not_asked(hosts: &[MemberHead<'_>], gathered: &Gathered, cx: &Cx<'_>) -> Vec<
             && !gathered.reports.contains_key(host.name)
     });
     let (late, old): (Vec<&MemberHead<'_>>, Vec<&MemberHead<'_>>) =
-        unasked.partition(|host| host.versions.can_heed());
-    let (bare, old): (Vec<_>, Vec<_>) = old.into_iter().partition(|host| is_bare(host.versions));
+        unasked.partition(|host| host.versions.is_agent());
+    let (bare, old): (Vec<_>, Vec<_>) =
+        old.into_iter().partition(|host| host.versions.kind() == PeerKind::Bare);
     let groups = [
         (old, "Serf or an older release"),
         (bare, "a program without an agent"),

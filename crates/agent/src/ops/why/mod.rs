@@ -25,7 +25,6 @@ use crate::records::View;
 use crate::records::journal::{Outlier, Trace};
 use crate::text::time::span;
 use std::net::SocketAddr;
-use villein_core::internal::answers_agents;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::rng::Rng;
@@ -102,7 +101,7 @@ impl Why {
         let mut others: Vec<Member> = cx
             .node
             .members()
-            .filter(|member| member.status == Status::Alive && answers_agents(member.versions))
+            .filter(|member| member.status == Status::Alive && member.versions.is_agent())
             .filter(|member| member.name != *node && *member.name != *cx.node.name())
             .filter(|member| cx.node.absence(&member.name).is_none())
             .collect();

@@ -122,7 +122,7 @@ impl Assessment<'_> {
                 Visibility::Reported
             }
             // Serf has nothing to report.
-            None if MemberHead::named(cx.node, host).is_some_and(|member| !member.versions.can_heed()) => {
+            None if MemberHead::named(cx.node, host).is_some_and(|member| !member.versions.is_agent()) => {
                 Visibility::Reported
             }
             _ => Visibility::Alive,

@@ -15,7 +15,7 @@ use crate::model::problem::{Age, Placed};
 use crate::records::View;
 use crate::records::departures::seconds;
 use crate::text::escape;
-use villein_core::internal::{MemberHead, has_catalog};
+use villein_core::internal::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
@@ -89,7 +89,7 @@ impl ReportedOutages {
         let mut removals = view.departures.current(cx).removals;
         // Without a catalog, this agent would not see the instances that a service still has. Nor does it get one while a
         // firewall has let no datagram in.
-        let sees_instances = has_catalog(cx.node.local_member().versions) && cx.node.last_heard().is_some();
+        let sees_instances = cx.node.local_member().versions.is_agent() && cx.node.last_heard().is_some();
         for (witness, answer) in answers {
             let Ok(Some(PeerMessage::Outages(outages))) = answer.as_deref().map(PeerMessage::decode) else {
                 continue;

@@ -26,6 +26,7 @@ use crate::records::local_state::{OLD_KEY, has_old_key};
 use crate::text::escape;
 use std::net::IpAddr;
 use villein_core::internal::{MemberHead, expelled};
+use villein_core::member::PeerKind;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
@@ -214,10 +215,11 @@ fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
         all.push(Problem::new(Code::KeyOutdated, OLD_KEY, remedy::old_key()));
     }
     if cx.settings.dynamic.exec.is_on() && cx.settings.dynamic.exec.keys.is_empty() {
-        // Agents of Serf, and of Villein before 0.2, give keys to every user. The snapshot does not say which agent a
+        // Agents of Serf give keys to every user, and outdated ones may. The snapshot does not say which agent a
         // member runs.
         let open = MemberHead::all(cx.node).filter(|member| {
-            !member.versions.take_calls() && Presence::of_member(*member, cx.node) == Presence::Running
+            matches!(member.versions.kind(), PeerKind::Serf | PeerKind::Outdated)
+                && Presence::of_member(*member, cx.node) == Presence::Running
         });
         let names: Vec<Text> = open.map(|member| member.name.into()).collect();
         if !names.is_empty() {
@@ -237,19 +239,6 @@ fn of_duties(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut all =
         Vec::from_iter(stateless.map(|(what, remedy)| Problem::new(Code::VoterStateless, what, remedy)));
 
-    let is_old = |voter: &&Text| {
-        cx.node.member(voter).is_some_and(|member| {
-            Presence::of_member(&member, cx.node) == Presence::Running && !member.versions.can_heed()
-        })
-    };
-    let old: Vec<Text> = cx.voters.all().filter(is_old).cloned().collect();
-    if !old.is_empty() && cx.settings.dynamic.duties_with_quorum().any(|duty| duty.ends_in_ns > 0) {
-        let what = format!(
-            "ends_in has no effect while the quorum depends on voters with an older release: {}",
-            listed(&old)
-        );
-        all.push(Problem::new(Code::DutyEndsInIgnored, &what, remedy::old_release()));
-    }
     for duty in view.features.duties.report().outdated_guards() {
         let what = "is supervised by a guard of an unsupported release";
         all.push(Problem::new(Code::DutyGuardOutdated, what, remedy::outdated_guard()).of(duty.to_string()));

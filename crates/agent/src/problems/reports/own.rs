@@ -108,6 +108,6 @@ fn seconds_since(unix_seconds: i64, cx: &Cx<'_>) -> u64 {
 /// Whether a member can be asked for a report now.
 pub(crate) fn can_report(member: &Member, cx: &Cx<'_>) -> bool {
     matches!(Presence::of_member(member, cx.node), Presence::Running | Presence::Unconfirmed)
-        && member.versions.can_heed()
+        && member.versions.is_agent()
         && *member.name != *cx.node.name()
 }

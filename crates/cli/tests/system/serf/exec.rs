@@ -27,8 +27,9 @@ fn exec_reports_every_host_with_its_outcome(runtime: Runtime) {
     if has_serf() {
         std::fs::write(hosts.dir.path("serf.json"), "{}").expect("the directory can be written");
         hosts.add(Kind::Serf, "old", "serf.json");
-        expected
-            .push_str("refused: old (it runs Serf or Villein before 0.2, which does not support 'exec')\n");
+        expected.push_str(
+            "refused: old (it runs Serf, or Villein with -dialect=serf, which does not support 'exec')\n",
+        );
     }
     hosts.see(hosts.agents.len(), "alive");
     let drained = run(hosts.client(&["drain"]).env("SERF_RPC_ADDR", &hosts.agents[2].rpc));

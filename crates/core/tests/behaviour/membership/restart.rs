@@ -17,11 +17,9 @@ const AWAY: Duration = Duration::from_mins(10);
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Program {
     Current,
-    /// Speaks the native dialect, and knows no absences.
-    Older,
     Serf,
 }
-use Program::{Current, Older, Serf};
+use Program::{Current, Serf};
 
 fn web() -> Tags {
     Tags::from([("role".into(), "web".into())])
@@ -29,7 +27,7 @@ fn web() -> Tags {
 
 fn configure(config: &mut Config, program: Program) {
     (config.snapshot, config.tags) = (true, web());
-    (config.native, config.takes_calls) = (program != Serf, program == Current);
+    config.native = program == Current;
 }
 
 fn current(place: usize) -> Config {
@@ -91,7 +89,7 @@ fn becomes(lab: &mut Lab, viewers: &[usize], (name, status): (&str, Status), lim
 #[test]
 fn restart_is_invisible_to_new_nodes_and_unchanged_for_old_ones() {
     for leaves in [true, false] {
-        let mut lab = cluster(&[Current, Current, Current, Older, Serf]);
+        let mut lab = cluster(&[Current, Current, Current, Serf, Serf]);
         end(&mut lab, 2, Outage::Restart, leaves);
         stays(&mut lab, &[0, 1], ("node2", Status::Alive), 20 * SECOND);
         assert_eq!(lab.node(0).absence(b"node2"), Some(Absence::Restarting));
@@ -223,7 +221,7 @@ fn all_nodes_may_restart_at_once() {
 
 #[test]
 fn rebooting_host_counts_as_left_until_its_grace_period_ends() {
-    let mut lab = cluster(&[Current, Current, Current, Older, Serf, Serf]);
+    let mut lab = cluster(&[Current, Current, Current, Serf, Serf, Serf]);
     shut_down(&mut lab, 2);
     stays(&mut lab, &[0, 1, 3, 4], ("node2", Status::Left), AWAY.saturating_sub(5 * SECOND));
     assert_eq!(lab.node(0).absence(b"node2"), Some(Absence::Away));

@@ -143,6 +143,9 @@ fn coding_with_own_words_decodes_and_is_sent_unchanged() {
 fn codes_are_known_and_keep_their_alert_ids() {
     for line in PROBLEMS.lines() {
         let (code, id) = line.split_once(' ').expect("it has two fields");
+        if Acceptance::is_obsolete(code) {
+            continue;
+        }
         assert!(Code::parse(code).is_some(), "{code}");
         assert_eq!(format!("{:016x}", problem(code, false).alert_id(b"b").0), id, "{code}");
     }

@@ -24,7 +24,7 @@ use crate::model::problem::listed;
 use crate::model::voters::lacks_quorum_without;
 use crate::text::escape;
 use std::collections::{BTreeMap, VecDeque};
-use villein_core::internal::{answers_agents, barred};
+use villein_core::internal::barred;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::note::Level;
@@ -254,7 +254,7 @@ fn survey(absent: &[Text], cx: &mut Cx<'_>) -> (u64, Vec<Member>) {
         !is_gone && *member.name != *cx.node.name() && !absent.contains(&member.name)
     };
     let members: Vec<Member> = cx.node.members().filter(counts).collect();
-    let asked = members.iter().filter(|member| answers_agents(member.versions));
+    let asked = members.iter().filter(|member| member.versions.is_agent());
     let number =
         cx.fan_out(FanOutOwner::Expulsion, asked.map(|member| (member.clone(), PeerMessage::AskReplacement)));
     (number, members)
@@ -274,9 +274,9 @@ fn progress_of(member: &Member, answers: &Answers, cx: &Cx<'_>) -> Result<(Progr
                 "does not answer: start its agent, or run 'villein force-leave {name}' here if it is gone"
             ))
         }
-        _ if !answers_agents(member.versions) => {
+        _ if !member.versions.is_agent() => {
             Err("cannot take part: it runs Serf or an old Villein".to_owned())
         }
-        _ => Err("does not answer: check that it is reachable, and runs Villein 0.6 or later".to_owned()),
+        _ => Err("does not answer: check that it is reachable, and that 'villein status' does not report its release as too old".to_owned()),
     }
 }

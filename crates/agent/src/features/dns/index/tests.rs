@@ -18,7 +18,7 @@ pub(in crate::features::dns) fn member(name: &[u8], last: u8, tags: &[(&str, &st
         port: 7946,
         tags: tags.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect(),
         status: Status::Alive,
-        versions: Versions::native(5),
+        versions: Versions::agent(5),
     }
 }
 

@@ -62,7 +62,7 @@ impl Survey {
             .into_iter()
             .filter(|host| ***host != *cx.node.name())
             .filter_map(|host| cx.node.member(host));
-        others.filter(|member| member.status == Status::Alive && member.versions.can_heed())
+        others.filter(|member| member.status == Status::Alive && member.versions.is_agent())
     }
 
     /// Adds the elections to what the voters know. `with_quorum` are the offers that those have.

@@ -27,7 +27,7 @@ use crate::model::peer::PeerMessage;
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Command;
-use villein_core::internal::{MemberHead, earliest, tracks_leaders};
+use villein_core::internal::{MemberHead, earliest};
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -81,7 +81,7 @@ impl Replica {
     }
 
     pub(super) fn start(&mut self, cx: &mut Cx<'_>) {
-        if tracks_leaders(cx.node.local_member().versions) {
+        if cx.node.local_member().versions.is_agent() {
             self.phase = if StateFile::Leaders.open(true, cx) { Phase::Reading } else { Phase::Running };
         }
     }
@@ -228,7 +228,7 @@ impl Replica {
 
 /// Whether a member is another agent that replicates terms now.
 fn is_peer(member: &MemberHead<'_>, cx: &Cx<'_>) -> bool {
-    member.status == Status::Alive && tracks_leaders(member.versions) && *member.name != *cx.node.name()
+    member.status == Status::Alive && member.versions.is_agent() && *member.name != *cx.node.name()
 }
 
 fn send(to: SocketAddr, message: &[u8], cx: &mut Cx<'_>) {

@@ -42,7 +42,7 @@ impl Offers {
 
     fn send(&self, voter: &[u8], cx: &mut Cx<'_>) {
         let from = cx.node.name().to_vec();
-        let member = cx.node.member(voter).filter(|member| member.versions.can_heed() && *voter != *from);
+        let member = cx.node.member(voter).filter(|member| member.versions.is_agent() && *voter != *from);
         let Some(to) = member.as_ref().map(address) else { return };
         let words = |sum, offers: &[Offer]| {
             PeerMessage::Offers { from: &from, sum, offers: offers.to_vec() }.encode()
