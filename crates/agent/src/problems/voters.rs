@@ -4,16 +4,13 @@ use crate::cx::Cx;
 use crate::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL, STORE_UNOWNED};
 use crate::model::contact::StaleReason;
 use crate::model::kv::{refuses_tokens, shares};
-use crate::model::presence::Presence;
 use crate::model::problem::{Age, Code, Dependency, Placed, Problem, Severity, listed};
 use crate::model::remedy::{self, Remedy};
 use crate::model::voters::describe_unowned;
 use crate::records::View;
 use crate::text::time::span;
 use villein_core::gotext::duration;
-use villein_core::internal::MemberHead;
 use villein_core::internal::store::{Divergence, Link, Phase, are_related};
-use villein_core::member::PeerKind;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::VoterState;
@@ -217,14 +214,5 @@ pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'
         let what = format!("blocked by another voter list on {others}: no duty can start or fail over");
         let remedy = remedy::blocking_voters(others);
         found.push((cx.node.name().into(), Problem::new(Code::QuorumBlocked, &what, remedy)));
-    }
-    if cx.voters.managed().is_some() {
-        let what = "gets no lease, because its release is older than the cluster's managed voters";
-        let problem = Problem::new(Code::ReleaseTooOld, what, remedy::old_release());
-        let old = MemberHead::all(cx.node).filter(|member| {
-            member.versions.kind() == PeerKind::Outdated
-                && Presence::of_member(*member, cx.node) == Presence::Running
-        });
-        found.extend(old.map(|member| (member.name.into(), problem.clone())));
     }
 }

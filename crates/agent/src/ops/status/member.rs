@@ -39,6 +39,7 @@ pub(super) fn describe(
     findings.extend(report.into_iter().flat_map(|report| {
         report.as_ref().map_or_else(|why| vec![unresponsive(why)], |report| report.problems.clone())
     }));
+    findings.extend(cluster::releases::too_old(member.into(), known, cx));
     findings.retain(|problem| !problem.is_only_for_doctor());
     let accepted = cluster::accepted(gathered, cx);
     for problem in findings.iter_mut().filter(|problem| problem.row().scope != Scope::Local) {

@@ -7,6 +7,7 @@ mod differing_addresses;
 pub(crate) mod jobs;
 pub(crate) mod members;
 pub(crate) mod outages;
+pub(crate) mod releases;
 mod routes;
 pub(crate) mod services;
 
@@ -94,7 +95,9 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
         let is_hidden =
             |seen: &Problem| reported.iter().any(|problem| seen.row().hidden_by.contains(&problem.code));
         let seen = of_member(member, view, cx).filter(|seen| !is_hidden(seen));
-        found.extend(reported.into_iter().chain(seen).map(|problem| (member.name.into(), problem)));
+        let report = gathered.reports.get(member.name).and_then(|report| report.as_ref().ok());
+        let all = reported.into_iter().chain(seen).chain(releases::too_old(member, report, cx));
+        found.extend(all.map(|problem| (member.name.into(), problem)));
     }
     found.extend(gathered.outages.problems(cx));
     found.extend(of_clocks(gathered, &own));
