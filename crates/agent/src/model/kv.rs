@@ -100,7 +100,7 @@ pub fn describe(error: Error) -> String {
         }
         Error::NotUpgraded => {
             return format!(
-                "the key is too long: the limit is {} bytes until all voters are up and run Villein 0.6 or later, as 'villein status' shows. A longer key then rules out their rollback to 0.5",
+                "the key is too long: the limit is {} bytes until all voters are up and run a supported release, as 'villein status' shows",
                 limits::SHORT_KEY
             );
         }

@@ -25,7 +25,7 @@ use villein_core::rng::Rng;
 use villein_core::time::Instant;
 use villein_sorted::internal::SortedMap;
 
-const UNSIGNED: &str = "this host runs only signed requests: use 'villein exec -signing-key=PATH', with a command and a local agent of Villein 0.6 or later";
+const UNSIGNED: &str = "this host runs only signed requests: use 'villein exec -signing-key=PATH'";
 const EXPIRED: &str = "the signature did not arrive in time: run the command again";
 const CANCELLED: &str = "it was cancelled before it started";
 

@@ -27,7 +27,7 @@ pub(super) fn note(note: &Note) -> String {
         Note::SetAside(why) => format!("the store's log was set aside, because {why}; 'villein doctor' names the file, and this host does not vote until the others take it back"),
         Note::Foreign(name) => format!("{} belongs to another store, so a duty can run twice; see 'villein status'", escape::line(name)),
         Note::Diverged(name) => format!("this host's copy of the store differs from that on {}; see 'villein status'", escape::line(name)),
-        Note::Upgraded(version) => format!("the store's log now has version {}, so this voter cannot be rolled back to Villein 0.5", version.0),
+        Note::Upgraded(version) => format!("the store's log now has version {}", version.0),
         Note::HandoverTimedOut => "leaving before another host has taken over this host's vote; see 'villein voters' on another host".to_owned(),
     }
 }
@@ -42,7 +42,7 @@ pub(super) fn refusal(refusal: &Refusal) -> String {
             "{} cannot vote. A voter is a 'villein agent' with snapshot_path and without \"voter\": false, is neither drained nor leaving, and runs a release that supports the version of the store's log",
             name(host)
         ),
-        Refusal::Unreachable(hosts) => format!("no answer from {}. Run 'villein doctor', and check that Villein 0.5 or later runs there, and that gossip_verify_outgoing is not false", names(hosts)),
+        Refusal::Unreachable(hosts) => format!("no answer from {}. Run 'villein doctor', and check that a supported release of Villein runs there, and that gossip_verify_outgoing is not false", names(hosts)),
         Refusal::ListsDiffer(one, other) => {
             format!("{} and {} differ in lease_voters or lease_time. Make them equal on all hosts first", name(one), name(other))
         }

@@ -32,7 +32,7 @@ use villein_rpc::Reply;
 use villein_rpc::response::Finding;
 use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
 
-const UPGRADE: &str = "upgrade its agent to Villein 0.7 or later";
+const UPGRADE: &str = "upgrade its agent to this release of Villein";
 
 /// The audits in progress.
 #[derive(Debug, Default)]
@@ -270,7 +270,7 @@ fn read_answer(answer: Result<&[u8], &NoAnswer>) -> Vec<Exposure> {
         Ok(Some(PeerMessage::Audited(found))) => return bounded(found),
         Ok(_) => Exposure::not_examined(&NoAnswer::Unknown.to_string(), "run this command on that host"),
         Err(NoAnswer::Lost(ExchangeError::Closed)) => {
-            Exposure::not_examined("it closed the connection, as releases before 0.7 do", UPGRADE)
+            Exposure::not_examined("it closed the connection, as an unsupported release may do", UPGRADE)
         }
         Err(why) => {
             Exposure::not_examined(&why.to_string(), "try again, or test the network with 'villein doctor'")
