@@ -9,11 +9,10 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, fs, io};
 
-const SOURCES: [&str; 11] = [
+const SOURCES: [&str; 10] = [
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
-    "CHANGELOG-OLD.md",
     "CONTRIBUTING.md",
     "SECURITY.md",
     "LICENSE-APACHE",

@@ -57,8 +57,7 @@ fn host() -> Host {
 fn render(host: &Host, page: &str, template: &str) -> String {
     fs::write(host.dir.path("template"), template).expect("it is writable");
     let printed = villein(host, &format!("render {}", host.dir.path("template").display()));
-    let expected = if page == "upgrading" { " none" } else { "server " };
-    assert!(printed.status == Some(0) && printed.stdout.contains(expected), "{page}: {printed:?}");
+    assert!(printed.status == Some(0) && printed.stdout.contains("server "), "{page}: {printed:?}");
     if page == "key-value-store" {
         for words in
             ["src 192.0.2.0/24 }", "src 203.0.113.9 }", "maxconn 100", "'shop/deny/typo'", "'shop/maxconn'"]
