@@ -288,9 +288,6 @@ pub const UDP_RECEIVE_BUFFER: usize = 2 << 20;
 /// Bytes of a notification about a link, an address or a route. A longer one counts as a change.
 pub const ADDRESS_NEWS: usize = 4096;
 
-/// Bytes of the kernel's answer about a socket: the part that is read comes first and has 88, the rest may be cut.
-pub const SOCKET_ANSWER: usize = villein_rpc::sockets::ANSWER;
-
 /// Bytes of the kernel's table of sockets that are read for one client, where the kernel cannot be asked for one socket.
 /// That is some thousand connections, and takes milliseconds; the user of a client further down stays unknown.
 pub const SOCKET_TABLE: u64 = 1 << 20;

@@ -48,10 +48,6 @@ pub struct Decoded {
     pub mistakes: Vec<Problem>,
     /// Suspicious values that may be intended: the agent and `validate` only warn about them.
     pub warnings: Vec<Problem>,
-    /// Line of the text that follows the JSON value. `mistakes` reports it too.
-    pub(super) rest: Option<usize>,
-    /// Keys that are repeated further down. `mistakes` reports them too.
-    pub(super) repeated: Vec<Problem>,
     /// Line numbers of keys, and of elements of lists and tags.
     pub(super) lines: Lines,
 }
@@ -152,7 +148,6 @@ pub fn decode(bytes: &[u8]) -> Result<Decoded, DecodeError> {
             return Err(alone(Problem { line: None, key: String::new(), reason, remedy }));
         }
     }
-    decoder.decoded.rest = rest;
     let reason = || "what follows the first JSON value is ignored".to_owned();
     decoder.decoded.mistakes.extend(rest.map(|line| Problem {
         line: Some(line),
@@ -251,7 +246,6 @@ impl Decoder {
             if let Some((earlier, _)) = last.insert(key, (line, value)) {
                 let reason = format!("is repeated on line {line}, and only the last value applies");
                 let problem = Problem { line: Some(earlier), key: name, reason, ..Problem::default() };
-                self.decoded.repeated.push(problem.clone());
                 self.decoded.mistakes.push(problem);
             }
         }

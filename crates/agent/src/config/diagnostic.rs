@@ -63,7 +63,7 @@ impl Diagnostic {
         Diagnostic { is_missing: true, ..Diagnostic::fatal(key, reason) }
     }
 
-    /// Converts the released form, which has no severity.
+    /// Gives a problem of the decoder its severity.
     pub fn of(severity: Severity, Problem { line, key, reason, remedy }: Problem) -> Diagnostic {
         Diagnostic { severity, line, key, reason, remedy, is_missing: false, is_correction: false }
     }

@@ -1,4 +1,4 @@
-//! What files get beyond the released [`Chosen`]: the leaders of duties, instances in every state, values, and listeners with TLS.
+//! What files get beyond their [`Chosen`] members: the leaders of duties, instances in every state, values, and listeners with TLS.
 
 use super::revision::Revision;
 use super::selector::{Choice, Chosen};
@@ -111,7 +111,7 @@ impl Extras {
         self.values.as_deref().map(Values::invalid).unwrap_or_default()
     }
 
-    /// Does what [`Form::render_chosen`] does, and a template gets these too.
+    /// Does what [`Form::render`] does, and a template also gets the services and these extras.
     pub fn render(
         &self,
         form: &Form,

@@ -113,7 +113,9 @@ mod tests {
         let kept = instances(&Names::all(), &choice, &form, &chosen, &members, &services);
         assert!(service.is_none() || kept.keys().all(|name| name.is("web")), "{kept:?}");
         add(&choice, &mut chosen, &kept);
-        let contents = form.render_chosen(&chosen, &Host::default(), None).expect("it works");
+        let contents = crate::render::extras::Extras::default()
+            .render(&form, &chosen, &Host::default(), None)
+            .expect("it works");
         String::from_utf8(contents.bytes).expect("it is text")
     }
 

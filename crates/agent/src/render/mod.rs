@@ -93,11 +93,6 @@ impl Form {
             Form::Template(template) => template::render(template, members, me),
         }
     }
-
-    /// The same, and a template gets the services too.
-    pub fn render_chosen(&self, chosen: &Chosen, me: &Host, now: Option<&[u8]>) -> Result<Contents, String> {
-        extras::Extras::default().render(self, chosen, me, now)
-    }
 }
 
 /// Formats a value as indented JSON with a final newline.

@@ -1,6 +1,6 @@
 //! An instance as the member record that formats, templates and their filters take.
 //!
-//! The released records have no field for the identity of an instance, so inside `render` a reserved tag carries it.
+//! The records of RPC have no field for the identity of an instance, so inside `render` a reserved tag carries it.
 
 use crate::model::records::octets;
 use crate::model::service::endpoint::Endpoint;

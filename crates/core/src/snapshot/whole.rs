@@ -1,4 +1,4 @@
-//! All that a snapshot file says: [`Restored`], which is frozen, and the records that were added after release 0.3.0.
+//! All that a snapshot file says: [`Restored`], which a plain node needs, and the records of its application.
 
 use super::owner::Owner;
 use super::standing::Standing;
@@ -12,7 +12,7 @@ use villein_sorted::internal::{SortedMap, SortedSet};
 /// Contents of a snapshot file.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
-    /// The released part.
+    /// What a plain node needs.
     pub restored: Restored,
     /// What the application has concluded from silence.
     pub standing: Standing,

@@ -133,12 +133,6 @@ impl Boot {
         signals::watch(self.inbox.clone())
     }
 
-    /// Has the agent follow its host to another address. Where the kernel does not report addresses, as in some
-    /// sandboxes, the agent stays where it was.
-    pub fn watch_address(&self, announced: Announced) {
-        let _ = address_watch::watch(announced, self.late(), None, Peers::default());
-    }
-
     /// Way for sockets that are opened after the start.
     pub(crate) fn late(&self) -> Rebinder {
         Rebinder { sockets: self.driver.late_sockets(), inbox: self.inbox.clone() }

@@ -51,7 +51,7 @@ use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_sorted::internal::{SortedMap, SortedSet};
 
-/// Marks the number of a [`Conn::Http`] that was accepted on `consul_addr`. The released type has no variant for it.
+/// Marks the number of a [`Conn::Http`] that was accepted on `consul_addr`.
 pub const CONSUL_CONN: u64 = 1 << 62;
 
 /// All connections of the Consul API.

@@ -253,7 +253,7 @@ fn lint_value(Value { key, kind, text, .. }: &Value, file: &RawConfig) -> Option
         Kind::Words => command::without_shell(text),
         Kind::OwnName => unfilled("omit node_name to use the host name, or write the literal name"),
         Kind::Member => unfilled("write the literal name").or_else(|| name::of_voter(text, file)),
-        // The released `Purpose` has no variant with this port.
+        // Consul's clients expect another port than those of our HTTP API.
         Kind::Address(_) if key.starts_with("consul_addr") && text.parse::<std::net::Ipv4Addr>().is_ok() => {
             Some(Flaw::new(format!("'{text}' has no port"), format!("write {text}:8500")))
         }

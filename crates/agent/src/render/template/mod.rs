@@ -539,7 +539,9 @@ mod tests {
         let form = Form::Template(template(text));
         let chosen =
             crate::render::tests::chosen(&Choice::new(&filter, None).expect("it is valid"), &form, &members);
-        let contents = form.render_chosen(&chosen, &Host::default(), None).expect("it works");
+        let contents = crate::render::extras::Extras::default()
+            .render(&form, &chosen, &Host::default(), None)
+            .expect("it works");
         let expected = "web=1 web True [];api=0 db=0 web=1 web,api True [];";
         assert_eq!(String::from_utf8_lossy(&contents.bytes), expected);
     }

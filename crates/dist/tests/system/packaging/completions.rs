@@ -1,9 +1,9 @@
 //! The completion scripts in real shells. A stand-in for the binary records its arguments, and prints names.
 
 use super::are_installed;
-use std::{env, fs};
 use std::path::Path;
 use std::process::Command;
+use std::{env, fs};
 use villein_dist::{Tree, completions, output};
 
 /// The real binary would not print the second name. It shows that no script evaluates what it reads.

@@ -1,4 +1,4 @@
-//! The complete interface of a guard. [`GuardState`] and its inputs and actions are released, so what came later is added here.
+//! The complete interface of a guard: its [`GuardState`], with the kernel's addresses and the status for its agent.
 
 use super::checks::{CheckFailure, CheckKind};
 use super::phase::Command;
