@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| villein_core::internal::fuzz::native_decoder(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| villein_core::wire::fuzz::native_decoder(bytes));

@@ -43,8 +43,8 @@ const LAYERS: [(&str, &[&str]); 2] = [
     ),
 ];
 
-/// Modules that export the items of all layers.
-const FACADES: [&str; 2] = ["lib", "internal"];
+/// The root of a crate, which exports items of all layers.
+const ROOT: &str = "lib";
 
 /// The layer whose directories do not import each other.
 const FEATURES: &str = "features";
@@ -61,7 +61,7 @@ pub(crate) fn check(name: &str, code: &str, problems: &mut Vec<String>) {
         return;
     };
     let module: Vec<&str> = file.trim_end_matches(".rs").split('/').filter(|part| *part != "mod").collect();
-    if FACADES.contains(&module[0]) {
+    if module[0] == ROOT {
         return;
     }
     let rank = |layer: &str| layers.iter().position(|known| *known == layer);
@@ -212,8 +212,8 @@ mod tests {
     }
 
     #[test]
-    fn upward_imports_through_facades_are_found() {
-        for code in ["use crate::Agent;", "use crate::internal::ops::status;"] {
+    fn upward_imports_through_the_root_are_found() {
+        for code in ["use crate::Agent;", "use crate::replay::Replay;"] {
             assert_eq!(problems("agent/src/io/mod.rs", code).len(), 1, "{code}");
         }
         assert_eq!(problems("agent/src/loose.rs", "").len(), 1);

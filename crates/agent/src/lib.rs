@@ -1,4 +1,4 @@
-//! Everything that an operator sees of a node: log, event handlers, joins, signals, and the RPC port.
+//! An implementation detail of Villein: everything that an operator sees of a node, such as the log, handlers, joins and the RPC port.
 //!
 //! An [`Agent`] is a pure state machine around a [`Node`](villein_core::Node). Each event reaches it as an
 //! [`io::Input`], and each thing to do leaves it as an [`io::Action`]. Sockets, clocks, processes and name resolution
@@ -18,24 +18,21 @@
 //! # Ok::<(), String>(())
 //! ```
 
-mod agent;
-mod api;
-mod client;
+pub mod agent;
+pub mod api;
+pub mod client;
 pub mod config;
-mod cx;
-mod features;
-#[doc(hidden)]
-pub mod internal;
+pub mod cx;
+pub mod features;
 pub mod io;
-#[doc(hidden)]
 pub mod limits;
-mod model;
-mod ops;
+pub mod model;
+pub mod ops;
 mod problems;
 pub mod recording;
-mod records;
-mod render;
-mod text;
+pub mod records;
+pub mod render;
+pub mod text;
 
 pub use agent::Agent;
 pub use agent::observer::Heard;

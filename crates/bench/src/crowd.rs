@@ -10,12 +10,11 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
-use villein_agent::internal::agent::CATALOG_MARK;
+use villein_agent::agent::catalog::CATALOG_MARK;
 use villein_core::Node;
+use villein_core::catalog::{self, Catalog, List, Peer};
 use villein_core::command::{Command, CommandId};
 use villein_core::config::Config;
-use villein_core::internal::catalog::{self, Catalog, List, Peer};
-use villein_core::internal::new_node_with_catalog;
 use villein_core::io::{Action, Input, Outbox, StreamEvent, StreamId, StreamOp};
 use villein_core::member::{CallNews, Event, WireAddr};
 use villein_core::rng::Rng;
@@ -54,7 +53,7 @@ impl Crowd {
             let mut config = Config::new(name(at + 1).into(), WireAddr::from_ip(ip), 7946);
             config.profile.push_pull_interval = Duration::ZERO;
             config.tags = [("role".into(), "docker".into()), ("zone".into(), "a".into())].into();
-            let node = new_node_with_catalog(config, rng.seed(), Restored::default().into(), Instant::ORIGIN);
+            let node = Node::for_agent(config, rng.seed(), Restored::default().into(), Instant::ORIGIN);
             members.push((node, socket, listener));
         }
         for (node, ..) in &mut members {

@@ -1,4 +1,4 @@
-//! Measures Villein beside Serf, Consul and others on real sockets: `cargo xtask bench`.
+//! An implementation detail of Villein: measures it beside Serf, Consul and others on real sockets, for `cargo xtask bench`.
 //!
 //! Every binary is measured externally and in the same way. Their runs are interleaved, so that other load on the
 //! machine affects all of them. Figures are medians of several runs; targets are ratios within one run.

@@ -7,20 +7,20 @@ pub(crate) mod refusal;
 mod runtime;
 
 use crate::flags::AgentArgs;
-use villein_agent::internal::agent::EXIT_RESTART;
-use villein_agent::internal::config::setup::RawSources;
-use villein_agent::internal::model::join_token::JoinToken;
-use villein_host::internal::os_words;
-use villein_host::internal::start::restart;
+use villein_agent::config::Sources;
+use villein_agent::features::cluster::EXIT_RESTART;
+use villein_agent::model::join_token::JoinToken;
+use villein_host::run::restart::restart;
 use villein_host::start::{Console, start};
+use villein_rpc::system::os_words;
 
 /// Runs an agent with these arguments. Returns the exit status.
 pub(crate) fn run(args: &AgentArgs) -> u8 {
-    villein_host::internal::os::priority::raise();
+    villein_host::os::priority::raise();
     let mut console = Console::of(&args.flags);
     let started = args
         .sources()
-        .map(|sources| RawSources { is_binary: true, ..sources })
+        .map(|sources| Sources { is_binary: true, ..sources })
         .and_then(|sources| start(sources, &mut console, runtime::choose));
     match started {
         Ok((event_loop, boot)) => {

@@ -37,7 +37,7 @@ pub(crate) use self::voters::{InitArgs, VotersArgs};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
-use villein_agent::internal::config::lint::command::quoted;
+use villein_agent::config::lint::command::quoted;
 use villein_core::character::{plain, remedy};
 use villein_core::text::{Secret, Text};
 

@@ -8,9 +8,9 @@ use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use villein_agent::internal::model::join_token::JoinToken;
-use villein_agent::internal::model::problem;
-use villein_agent::internal::model::service::ServiceName;
+use villein_agent::model::join_token::JoinToken;
+use villein_agent::model::problem;
+use villein_agent::model::service::ServiceName;
 
 use clap::{Arg, Command};
 
@@ -55,10 +55,10 @@ pub fn run(line: &[OsString]) -> u8 {
         None => (OsStr::new(args::PROGRAM), line),
     };
     match words.split_first() {
-        Some((first, words)) if first == villein_agent::internal::features::duties::guard::GUARD => {
+        Some((first, words)) if first == villein_agent::features::duties::guard::GUARD => {
             return commands::lock::guard(words);
         }
-        Some((first, words)) if first == villein_host::internal::replica::REPLICA => {
+        Some((first, words)) if first == villein_host::children::replica::REPLICA => {
             return crate::replica::run(words);
         }
         Some((first, words)) if first == commands::lock::HOLD_ADDRESS => {

@@ -7,8 +7,8 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use villein_agent::internal::config::lint::command::{quoted, without_draft};
-use villein_agent::internal::text::escape;
+use villein_agent::config::lint::command::{quoted, without_draft};
+use villein_agent::text::escape;
 use villein_core::character::plain;
 use villein_core::gotext::parse_duration;
 use villein_host::start::command_flaw;

@@ -1,7 +1,7 @@
 //! The flags of `agent` (agent.md 2), derived from the table of settings.
 //!
 //! Each row with a flag becomes a clap argument, and the parsed flags become one more source of settings.
-//! [`villein_agent::internal::config::values`] validates them like those of files. Invariant: an absent flag changes nothing.
+//! [`villein_agent::config::values`] validates them like those of files. Invariant: an absent flag changes nothing.
 
 use crate::args::{path, split_tag};
 use crate::govalue::{boolean, integer, text};
@@ -10,9 +10,9 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use villein_agent::config::entry::handler::HandlerSpec;
+use villein_agent::config::raw::{Record, Setting, Slot, all_settings};
 use villein_agent::config::{File, Sources};
-use villein_agent::internal::config::entry::handler::HandlerSpec;
-use villein_agent::internal::config::raw::{RawConfig, Record, Setting, Slot, all_settings};
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::text::{Secret, Text};
 
@@ -54,7 +54,7 @@ impl Args for AgentArgs {
             .value_parser(path())
             .action(ArgAction::Append)
             .help("Configuration file, or directory of *.json files. May be repeated; later files override earlier ones");
-        let mut file = RawConfig::default();
+        let mut file = File::default();
         let slots: BTreeMap<&str, Slot<'_>> =
             file.places().map(|(setting, slot)| (setting.key, slot)).collect();
         let flags = all_settings().into_iter().filter_map(|setting| flag(setting, &slots[setting.key]));
@@ -102,8 +102,7 @@ fn flag(setting: &Setting, slot: &Slot<'_>) -> Option<Arg> {
     };
     let default =
         value.filter(|_| !setting.default.is_empty()).map(|_| format!(" [default: {}]", setting.default));
-    let flag =
-        if setting.group == RawConfig::KEYS[0].group { flag } else { flag.help_heading(setting.group) };
+    let flag = if setting.group == File::KEYS[0].group { flag } else { flag.help_heading(setting.group) };
     Some(flag.help(format!("{}{}", setting.help.trim_start(), default.unwrap_or_default())))
 }
 
@@ -122,7 +121,7 @@ impl FromArgMatches for AgentArgs {
 }
 
 /// Stores the values of all flags. Returns the first error.
-fn take_all(flags: &mut RawConfig, matches: &ArgMatches) -> Option<String> {
+fn take_all(flags: &mut File, matches: &ArgMatches) -> Option<String> {
     let mut first = None;
     for (setting, slot) in flags.places() {
         let Some((name, _)) = setting.flag() else { continue };

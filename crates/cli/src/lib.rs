@@ -1,4 +1,4 @@
-//! The `villein` binary: the agent, and the commands that talk to a running one.
+//! An implementation detail of Villein: the `villein` binary, with the agent and the commands that talk to a running one.
 //!
 //! [`run`] takes a command line and returns an exit status. `args` defines every flag once, for clap. `goflags` and
 //! `govalue` make clap accept Go's flag syntax, which scripts written for Serf use. `help` formats the help, and
@@ -19,7 +19,6 @@ mod commands;
 mod completion;
 mod dispatch;
 mod extra_args;
-#[doc(hidden)]
 pub mod flags;
 mod goflags;
 mod govalue;

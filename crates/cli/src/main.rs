@@ -6,12 +6,12 @@ use std::{env, thread};
 
 fn main() -> ExitCode {
     if cfg!(target_feature = "crt-static") {
-        villein_host::internal::os::declare_static();
-        villein_rpc::system::resolve_with(villein_host::internal::net::resolve::lookup);
+        villein_host::os::declare_static();
+        villein_rpc::system::resolve_with(villein_host::net::resolve::lookup);
     }
-    villein_host::internal::os::share_heap();
+    villein_host::os::memory::share_heap();
     set_default_stack();
-    villein_rt_smol::internal::claim_reactor();
+    villein_rt_smol::claim_reactor();
     // Nobody can set RUST_BACKTRACE after a crash.
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("{panic}\n{}", std::backtrace::Backtrace::force_capture());

@@ -4,9 +4,9 @@
 //! empty value never chooses hosts for `exec`, `wait`, `render` or `services`; `members` and `query` keep
 //! the meaning of Serf's.
 
-use villein_agent::internal::config::lint::command::quoted;
-use villein_agent::internal::config::lint::expression::{self, NOTHING};
-use villein_agent::internal::text::escape;
+use villein_agent::config::lint::command::quoted;
+use villein_agent::config::lint::expression::{self, NOTHING};
+use villein_agent::text::escape;
 
 use crate::args::is_bare_tag;
 use crate::goflags::Rewritten;

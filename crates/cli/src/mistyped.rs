@@ -7,7 +7,7 @@
 //! because any value may be a key.
 
 use std::any::TypeId;
-use villein_agent::internal::config::raw::find_setting;
+use villein_agent::config::raw::find_setting;
 
 use clap::{Arg, Command};
 use villein_agent::config::Setting;

@@ -3,6 +3,9 @@
 //! This crate uses no sockets, clocks, threads or entropy; [`Node`] describes the contract. It implements the
 //! protocol only. The crates above it provide the operator's interfaces and the I/O.
 //!
+//! The names that the example below and `examples/node.rs` use stay from release to release. All others are implementation
+//! details.
+//!
 //! # A node on a socket
 //!
 //! A driver feeds inputs to the node and performs the actions that it returns. This outline has only the datagrams, and ends at its
@@ -48,52 +51,39 @@
 //! ```
 
 mod broadcast;
-mod catalog;
+pub mod catalog;
 pub mod command;
 pub mod config;
-#[doc(hidden)]
 pub mod coordinate;
 pub mod crypto;
 mod cx;
-mod election;
-#[doc(hidden)]
+pub mod election;
 pub mod excerpt;
-#[doc(hidden)]
 pub mod exchange_error;
-#[doc(hidden)]
 pub mod expression;
-#[doc(hidden)]
 pub mod gotext;
 mod identity;
-#[doc(hidden)]
-pub mod internal;
 pub mod io;
-#[doc(hidden)]
 pub mod lease;
-#[doc(hidden)]
 pub mod limits;
-#[doc(hidden)]
 pub mod mdns;
 pub mod member;
-#[doc(hidden)]
 pub mod metric;
 #[cfg(test)]
 #[path = "../tests/behaviour/network.rs"]
 mod network;
 mod node;
 pub mod note;
-#[doc(hidden)]
 pub mod rng;
 mod scale;
 mod serf;
 pub mod snapshot;
-#[doc(hidden)]
-mod store;
+#[expect(missing_docs, reason = "docs/protocol/store.md specifies these types")]
+pub mod store;
 mod swim;
 pub mod text;
 pub mod time;
 mod timers;
-#[doc(hidden)]
 pub mod wire;
 
 pub use node::{Node, Stats};

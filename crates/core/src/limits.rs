@@ -419,3 +419,7 @@ pub(crate) const CATALOG_COMPARE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Time for which a new catalog waits for an answer of any other. Generated files wait with it.
 pub(crate) const CATALOG_SYNC: Duration = Duration::from_secs(3);
+
+/// Up to so many members, a build with debug assertions compares each view that follows changes with one that is built from
+/// scratch. In a larger simulation that would bring back the cost that the view avoids.
+pub const VERIFIED_MEMBERS: usize = 16;

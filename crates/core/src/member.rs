@@ -1,5 +1,9 @@
 //! A member as the operator sees it, and the events that report changes.
 
+mod head;
+
+pub use self::head::MemberHead;
+
 use crate::crypto::Key;
 use crate::exchange_error::ExchangeError;
 use crate::io::StreamId;

@@ -4,6 +4,10 @@
 //! events, queries). The membership layer reports to the Serf layer through notices. This file carries them over, in
 //! order, before it handles the next message.
 
+mod application;
+mod expulsion;
+mod views;
+
 use crate::broadcast::{Broadcasts, SerfQueue};
 use crate::command::{Command, CommandError, CommandId};
 use crate::config::Config;
@@ -103,11 +107,22 @@ impl Node {
         Node::resume(config, seed, restored.into(), now)
     }
 
-    pub(crate) fn resume(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
+    /// Does what [`Node::new`] does, with all that a snapshot says.
+    pub fn resume(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
         Node::announcing(config.versions(), config, seed, snapshot, now)
     }
 
-    pub(crate) fn announcing(
+    /// Does what [`Node::resume`] does, for an agent. The node announces that, unless it speaks Serf's dialect.
+    pub fn for_agent(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
+        Node::announcing(config.versions().with_agent(), config, seed, snapshot, now)
+    }
+
+    /// Does what [`Node::for_agent`] does, for a node inside a program.
+    pub fn embedded(config: Config, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
+        Node::announcing(config.versions().with_agent().embedded(), config, seed, snapshot, now)
+    }
+
+    fn announcing(
         versions: Versions,
         mut config: Config,
         seed: [u8; 32],
@@ -332,14 +347,14 @@ impl Node {
     }
 
     /// Replaces the keys of a node that has some. Nothing is sent.
-    pub(crate) fn replace_keyring(&mut self, keyring: Keyring) {
+    pub fn replace_keyring(&mut self, keyring: Keyring) {
         if let Some(own) = self.codec.keyring_mut() {
             *own = keyring;
         }
     }
 
     /// Seals the node against these hosts, or ends that.
-    pub(crate) fn seal(&mut self, expelled: Option<Vec<Text>>) {
+    pub fn seal(&mut self, expelled: Option<Vec<Text>>) {
         if expelled.is_some() {
             // A key query that still waits could reach a member after that has ended its seal.
             self.broadcasts.forget_queries();
@@ -361,7 +376,7 @@ impl Node {
     }
 
     /// Why the node takes no part in key operations.
-    pub(crate) fn key_refusal(&self) -> Option<&'static str> {
+    pub fn key_refusal(&self) -> Option<&'static str> {
         key_refusal(self.expelled.is_some(), &self.codec)
     }
 
@@ -370,11 +385,13 @@ impl Node {
         self.swim.key_mismatches(self.now)
     }
 
-    pub(crate) fn keyless_peers(&self) -> impl Iterator<Item = IpAddr> + '_ {
+    /// The hosts that have lately answered or called without encryption, although the node insists on it.
+    pub fn keyless_peers(&self) -> impl Iterator<Item = IpAddr> + '_ {
         self.swim.keyless_peers(self.now)
     }
 
-    pub(crate) fn encrypted_callers(&self) -> impl Iterator<Item = IpAddr> + '_ {
+    /// The hosts that keep calling with encryption, although the node has no key.
+    pub fn encrypted_callers(&self) -> impl Iterator<Item = IpAddr> + '_ {
         self.swim.encrypted_callers(self.now)
     }
 

@@ -13,7 +13,7 @@ use crate::time::Duration;
 use rand_chacha::{ChaCha8Rng, ChaCha20Rng};
 use rand_core::{Rng as _, SeedableRng as _};
 use std::hash::{DefaultHasher, Hasher};
-use villein_cipher::internal::derive_nonce;
+use villein_cipher::derive_nonce;
 
 /// Two independent `ChaCha` streams of one 32-byte seed.
 #[derive(Clone)]

@@ -14,11 +14,11 @@ mod unshared_key;
 pub(crate) mod whole;
 
 pub(crate) use self::delivered::Delivered;
-use self::owner::Owner;
+pub use self::owner::Owner;
 pub(crate) use self::record::Record;
-pub(crate) use self::whole::Snapshot;
+pub use self::standing::Standing;
+pub use self::whole::Snapshot;
 
-use self::standing::Standing;
 use crate::limits;
 use crate::note::Note;
 use crate::serf::Answers;
@@ -26,7 +26,7 @@ use crate::text::Text;
 use crate::wire::message::Offer;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Contents of a snapshot file.
 #[derive(Clone, Debug, Default, PartialEq)]

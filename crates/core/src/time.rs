@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use std::ops::Add;
 pub use std::time::Duration;
 
+/// First date that can be true, in seconds since 1970 (2020-01-01). An earlier one is of a clock that was never set.
+pub const FIRST_DATE: u64 = 1_577_836_800;
+
 /// A point in time: nanoseconds since the driver's origin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Instant(u64);
@@ -82,6 +85,12 @@ impl Add<Duration> for Instant {
     fn add(self, duration: Duration) -> Instant {
         Instant(self.0.saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)))
     }
+}
+
+/// The earliest of some deadlines, for code that runs after every input. `flatten().min()` takes several times the instructions.
+#[inline]
+pub fn earliest<const N: usize>(deadlines: [Option<Instant>; N]) -> Option<Instant> {
+    deadlines.into_iter().fold(None, earlier)
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The packager behind `cargo xtask deb`, `dist` and `image`: packages, man pages, completions and container images.
+//! An implementation detail of Villein: the packager behind `cargo xtask deb`, `dist` and `image`. It makes packages, man pages,
+//! completions and container images.
 //!
 //! xtask compiles the binaries and then runs this one. The crate's directory holds the files that are shipped as they are
 //! (units, default configuration, examples) and the templates (Debian's control files, the prose of the man pages).

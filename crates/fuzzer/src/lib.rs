@@ -1,15 +1,14 @@
-//! The packed corpus of a fuzz target: the file `fuzz/corpus/TARGET.txt`.
+//! An implementation detail of Villein: the packed corpus of a fuzz target, which is the file `fuzz/corpus/TARGET.txt`.
 //!
 //! Each line is one input in Base64, so that Git can show and merge changes. A space and a name may follow, which marks the
 //! input of a fixed bug. Invariant: replacing the inputs never drops a named one.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use std::fmt;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use villein_sorted::internal::SortedMap;
+use std::{fmt, fs};
+use villein_sorted::SortedMap;
 
 /// The inputs of one target, in the order of their bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

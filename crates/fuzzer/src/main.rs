@@ -9,7 +9,7 @@ use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use villein_fuzzer::Corpus;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 /// Target that has a fault on purpose.

@@ -7,31 +7,24 @@
 //!
 //! Invariant: nothing here blocks the driver. Slow work runs on threads, and its result arrives in the inbox.
 //!
-//! ```
-//! use villein_host::internal::os::machine;
-//!
-//! println!("this is {}, {:?}", machine::host_name(), machine::machine());
-//! ```
+//! The contract with a runtime stays from release to release: [`serve`], [`start`], [`Boot`](boot::Boot) and the conformance
+//! suite. All other names are implementation details.
 
-mod children;
+pub mod children;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 pub mod driver;
-#[doc(hidden)]
 pub mod event_loop;
-mod fs;
+pub mod fs;
 pub mod inbox;
-#[doc(hidden)]
-pub mod internal;
-#[doc(hidden)]
 pub mod limits;
-mod net;
-mod os;
-#[doc(hidden)]
+pub mod net;
+pub mod os;
 pub mod port;
-mod preflight;
-mod run;
+pub mod preflight;
+pub mod run;
 
 #[cfg(feature = "conformance")]
 pub use conformance::links::connections;
 pub use run::{boot, serve, start};
+pub use villein_rpc::system::os_words;

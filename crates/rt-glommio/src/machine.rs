@@ -4,9 +4,8 @@
 use io_uring::{IoUring, Probe, opcode};
 use nix::libc::iovec;
 use nix::sys::resource::{Resource, getrlimit};
-use std::io;
-use std::thread;
-use villein_host::internal::os_words;
+use std::{io, thread};
+use villein_host::os_words;
 
 /// Limit of locked memory that glommio demands, in bytes.
 const LOCKED_MEMORY: u64 = 512 << 10;

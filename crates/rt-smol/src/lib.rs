@@ -29,7 +29,7 @@ use std::task::{Context, Poll};
 use std::thread;
 use std::time::Instant;
 use villein_host::boot::Boot;
-use villein_host::internal::os_words;
+use villein_host::os_words;
 use villein_host::serve::{EventLoop, Watched, serve};
 
 static OWNS_REACTOR: AtomicBool = AtomicBool::new(false);
@@ -58,13 +58,9 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> io::Result<T> {
     Ok(caller_thread::run(future))
 }
 
-/// For the other crates of this workspace. It is outside the compatibility promise.
-#[doc(hidden)]
-pub mod internal {
-    /// Promises that nothing else in this process uses `async-io`. [`run`](crate::run) then needs half the wake-ups.
-    pub fn claim_reactor() {
-        super::OWNS_REACTOR.store(true, super::Ordering::Relaxed);
-    }
+/// Promises that nothing else in this process uses `async-io`. [`run`] then needs half the wake-ups.
+pub fn claim_reactor() {
+    OWNS_REACTOR.store(true, Ordering::Relaxed);
 }
 
 /// Checks that the process can create the thread and the descriptors that `async-io` needs at its first use. Without

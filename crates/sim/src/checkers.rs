@@ -58,12 +58,11 @@ use std::fmt;
 use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::crypto::Keyring;
-use villein_core::internal::standings_version;
 use villein_core::member::{Absence, Standing, State};
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Creates a checker for each rule.
 pub fn all() -> Vec<Box<dyn Checker>> {
@@ -338,7 +337,7 @@ impl Court {
     fn compare(&mut self, world: &World, host: HostId) {
         let Some(node) = world.node(host) else { return };
         if let Some(versions) = &mut self.versions
-            && std::mem::replace(versions.of(host), standings_version(node)) == standings_version(node)
+            && std::mem::replace(versions.of(host), node.standings_version()) == node.standings_version()
         {
             return;
         }

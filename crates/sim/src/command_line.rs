@@ -5,12 +5,12 @@
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use villein_sim::internal::leases::Fault as LeaseFault;
-use villein_sim::internal::settings::Zones;
-use villein_sim::internal::{agents, fleet, search, store};
+use villein_sim::agents::fleet;
+use villein_sim::leases::faults::Fault as LeaseFault;
+use villein_sim::scenarios::settings::Zones;
 use villein_sim::scenarios::{self, ClusterArguments, Request, Scenario, Size};
 use villein_sim::seed::Seed;
-use villein_sim::{leases, swarm};
+use villein_sim::{agents, leases, search, store, swarm};
 
 const CHECKS: [(&str, &str); 7] = [
     ("swarm", swarm::ABOUT),
@@ -320,7 +320,7 @@ mod tests {
             "--planted",
         ];
         let lines = all().map(|(name, _)| name.to_owned()).chain(modes.map(|mode| format!("agents {mode}")));
-        let options: villein_sorted::internal::SortedSet<String> = all_options().into_iter().collect();
+        let options: villein_sorted::SortedSet<String> = all_options().into_iter().collect();
         for line in lines {
             let plain = parsed(&line).expect("it needs no option");
             for option in &options {

@@ -7,7 +7,7 @@
 use crate::network::HostId;
 use villein_core::io::StreamId;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Identifier of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,8 +6,9 @@ use self::command_line::{Reports, Task};
 use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
-use villein_sim::internal::{agents, fleet, search, settings, store};
-use villein_sim::{fuzz, leases, pages, say, swarm};
+use villein_sim::agents::fleet;
+use villein_sim::scenarios::settings;
+use villein_sim::{agents, fuzz, leases, pages, say, search, store, swarm};
 use xxhash_rust::xxh64::xxh64;
 
 const DIGESTS: &str = "crates/sim/tests/golden/digests.txt";

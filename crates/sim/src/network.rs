@@ -8,7 +8,7 @@ use crate::seed::Seed;
 use std::ops::AddAssign;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Number of a host in the world and in the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]

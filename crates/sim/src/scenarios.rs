@@ -14,7 +14,7 @@ mod lifeguard;
 mod rapid;
 mod restart;
 mod services;
-pub(crate) mod settings;
+pub mod settings;
 mod split;
 mod starvation;
 

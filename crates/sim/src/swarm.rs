@@ -26,7 +26,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use trace::Trace;
 use trial::Outcome;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Purpose, in one line.
 pub const ABOUT: &str = "check the protocol's rules in clusters with injected faults";
@@ -77,7 +77,6 @@ pub fn run(seed: &Seed, arguments: &Campaign) -> Result<bool, String> {
 }
 
 /// The same, with this number of nodes in each world instead of a random one.
-#[doc(hidden)]
 pub fn run_with_size(seed: &Seed, arguments: &Campaign, nodes: Option<usize>) -> bool {
     let without: SortedSet<Fault> = arguments.without.iter().copied().collect();
     let tally = Mutex::new(Tally::default());

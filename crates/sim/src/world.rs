@@ -16,10 +16,10 @@ use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::command::{Command, CommandId, Outage, Reply};
 use villein_core::config::Config;
-use villein_core::internal::{Snapshot, new_node};
 use villein_core::io::{Action, Input, Outbox};
 use villein_core::member::Event;
 use villein_core::rng::Rng;
+use villein_core::snapshot::Snapshot;
 use villein_core::time::{Duration, Instant};
 
 /// Time that the application of a host takes to answer a query.
@@ -522,7 +522,7 @@ impl World {
         let snapshot = Snapshot::parse(host.disk.bytes(), host.config.rejoin_after_leave);
         let now = host.drift.local(self.now);
         host.node =
-            Some(Box::new(new_node((*host.config).clone(), draw_key(&mut self.seeds), snapshot, now)));
+            Some(Box::new(Node::resume((*host.config).clone(), draw_key(&mut self.seeds), snapshot, now)));
         (host.since, host.is_dark) = (self.now, false);
         if Self::is_watched(watch) {
             watch.see(self, &Sight::Started(id));

@@ -1,4 +1,4 @@
-//! Sorted maps, sets and sorting that generate little code for each type. Only Villein's own crates should use them.
+//! An implementation detail of Villein: sorted maps, sets and sorting that generate little code for each type.
 //!
 //! The standard B-tree is compiled again for each pair of key and value types, and the standard sort for each call. Villein
 //! has hundreds of both, and they would be half of its code. Crates with a plain sorted vector are no alternative, because
@@ -15,12 +15,8 @@ mod sort;
 #[cfg(test)]
 mod tests;
 
-/// For the crates of this workspace, outside the compatibility promise.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::entry::{Entry, OccupiedEntry, VacantEntry};
-    pub use crate::iter::{IntoIter, IntoKeys, Iter, IterMut, Keys, Range, Values, ValuesMut};
-    pub use crate::map::SortedMap;
-    pub use crate::set::SortedSet;
-    pub use crate::sort::StableSort;
-}
+pub use self::entry::{Entry, OccupiedEntry, VacantEntry};
+pub use self::iter::{IntoIter, IntoKeys, Iter, IterMut, Keys, Range, Values, ValuesMut};
+pub use self::map::SortedMap;
+pub use self::set::SortedSet;
+pub use self::sort::StableSort;

@@ -1,7 +1,7 @@
 //! Compares everything with its counterpart in the standard library.
 
-use crate::internal::{SortedMap, SortedSet, StableSort};
 use crate::map::{CHUNK_MAX, MERGED_MAX};
+use crate::{SortedMap, SortedSet, StableSort};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;

@@ -3,8 +3,8 @@
 //! Keys and sessions enter as a sum of their hashes, which each change updates. So every applied entry can have a digest, however
 //! large the store is. Invariant: whatever changes the digest of a state also changes [`METHOD`].
 
-use villein_core::internal::store::encode;
-use villein_core::internal::store::kv::{Entry, Session};
+use villein_core::store::encode;
+use villein_core::store::kv::{Entry, Session};
 use xxhash_rust::xxh64::xxh64;
 
 /// Digests of different methods are not compared.

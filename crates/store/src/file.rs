@@ -10,7 +10,7 @@ use crate::log::{HardState, Log};
 use crate::state::{Entry, State, is_supported};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use villein_core::internal::store::{LogId, LogVersion, ReplicaId, kv};
+use villein_core::store::{LogId, LogVersion, ReplicaId, kv};
 use villein_core::text::Text;
 use xxhash_rust::xxh64::xxh64;
 

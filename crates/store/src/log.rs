@@ -9,7 +9,7 @@ use crate::state::{Applied, Entry, State};
 use raft::eraftpb::{self, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use serde::{Deserialize, Serialize};
-use villein_core::internal::store::{LogVersion, Position};
+use villein_core::store::{LogVersion, Position};
 use xxhash_rust::xxh64::xxh64;
 
 /// What a replica must remember beside its entries.

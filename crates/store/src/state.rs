@@ -6,8 +6,8 @@ use crate::digest;
 use crate::kv::{Data, Receipts, Ticket};
 use raft::eraftpb::ConfState;
 use serde::{Deserialize, Serialize};
-use villein_core::internal::store::kv::{Error, Found, Scope, SessionId, Write};
-use villein_core::internal::store::{LogVersion, Role, VoterList, encode};
+use villein_core::store::kv::{Error, Found, Scope, SessionId, Write};
+use villein_core::store::{LogVersion, Role, VoterList, encode};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {

@@ -16,10 +16,8 @@ use crate::replica::{Action, Input, Replica};
 use crate::state::{Command, Entry, State};
 use crate::wire::Packet;
 use raft::eraftpb::{Message, MessageType};
-use villein_core::internal::store::{
-    ListVersion, LogId, Open, Phase, Role, Seat, ToReplica, VoterList, encode, kv,
-};
 use villein_core::rng::Rng;
+use villein_core::store::{ListVersion, LogId, Open, Phase, Role, Seat, ToReplica, VoterList, encode, kv};
 use villein_core::time::{Duration, Instant};
 
 const GOLDEN: &[u8] = include_bytes!("../tests/golden/log");

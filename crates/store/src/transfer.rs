@@ -6,11 +6,11 @@
 
 use crate::state::State;
 use crate::wire::{Packet, Part};
-use villein_core::internal::store::kv::limits;
-use villein_core::internal::store::{Position, ReplicaId};
+use villein_core::store::kv::limits;
+use villein_core::store::{Position, ReplicaId};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Bytes of the largest state, with all its bookkeeping.
 const LARGEST: usize = 4 * limits::BYTES;

@@ -6,9 +6,9 @@
 use crate::state::{Command, Entry, State};
 use raft::eraftpb::{self, EntryType, Message, MessageType, Snapshot};
 use serde::{Deserialize, Serialize};
-use villein_core::internal::store::kv::{Answers, Asks};
-use villein_core::internal::store::{ListVersion, Position, Progress, Refusal, ReplicaId, Request, encode};
 use villein_core::limits;
+use villein_core::store::kv::{Answers, Asks};
+use villein_core::store::{ListVersion, Position, Progress, Refusal, ReplicaId, Request, encode};
 use villein_core::text::Text;
 
 /// The kinds that are sent, by their number on the wire. The engine forwards no proposals and reads itself.

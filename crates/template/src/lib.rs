@@ -1,4 +1,5 @@
-//! Jinja2 templates as Ansible renders them: its settings, its common filters, and Python's lists and operators.
+//! An implementation detail of Villein: Jinja2 templates as Ansible renders them, with its settings, its common filters, and Python's
+//! lists and operators.
 //!
 //! The engine is `minijinja`. This crate knows nothing about members or files. A template may modify its own lists, but
 //! no state survives a render, and it cannot read files, the clock or the environment. Invariant: the same source and
@@ -28,16 +29,11 @@ mod operators;
 mod reads;
 mod rewrite;
 mod run;
-#[doc(hidden)]
 mod values;
 
-/// What the other crates of this workspace use. It is outside the compatibility promise.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::lists::recorded_lists;
-    pub use crate::reads::{Names, Reads, recorded_variables};
-    pub use crate::values::{FUNCTIONS, Lookup, Values, cleaned, reads_values};
-}
+pub use self::lists::recorded_lists;
+pub use self::reads::{Names, Reads, recorded_variables};
+pub use self::values::{FUNCTIONS, Lookup, Values, cleaned, reads_values};
 
 pub use self::fault::{Cause, Fault};
 pub use self::filters::quoting::shell_word;

@@ -19,12 +19,16 @@ pub const FUNCTIONS: [&str; 2] = ["kv", "kv_tree"];
 const LOOKUPS: usize = 1024;
 const KEY: usize = 4096;
 
+/// What a template reads of the store.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lookup {
+    /// The value of this key.
     Key(String),
+    /// All keys with this prefix.
     Tree(String),
 }
 
+/// The values that a template may read, and a record of what it has looked up.
 #[derive(Debug, Default)]
 pub struct Values {
     known: BTreeMap<Lookup, Known>,

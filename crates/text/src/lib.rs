@@ -1,4 +1,4 @@
-//! Names, tags and other text of a cluster: byte strings that are nearly always UTF-8.
+//! An implementation detail of Villein: names, tags and other text of a cluster, as byte strings that are nearly always UTF-8.
 //!
 //! No agent checks whether they are UTF-8 (agent.md 20.6, rpc.md 2.1), so they are stored and forwarded as bytes. Only
 //! [`Display`](fmt::Display) converts them to readable text. This is a separate crate so that clients can share the

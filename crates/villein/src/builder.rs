@@ -6,7 +6,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::config::File;
 
 /// Pause between two attempts to reach the seeds. The members of a program start in any order.
 const JOIN_RETRY: Duration = Duration::from_secs(2);
@@ -25,7 +25,7 @@ const JOIN_RETRY: Duration = Duration::from_secs(2);
 #[must_use = "call `start`"]
 pub struct Builder {
     pub(crate) name: String,
-    pub(crate) settings: RawConfig,
+    pub(crate) settings: File,
     pub(crate) other_keys: Vec<String>,
     pub(crate) join_token: Option<String>,
 }
@@ -47,12 +47,12 @@ impl Builder {
     /// A builder for the member with this name, which must be unique in the cluster.
     pub fn new(name: impl Into<String>) -> Builder {
         let name = name.into();
-        let settings = RawConfig {
+        let settings = File {
             node_name: Some(name.as_str().into()),
             log_format: Some("json".into()),
             retry_interval_ns: Some(nanos(JOIN_RETRY)),
             rejoin_after_leave: Some(true),
-            ..RawConfig::default()
+            ..File::default()
         };
         Builder { name, settings, other_keys: Vec::new(), join_token: None }
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use std::{io, thread};
 use villein_agent::io::Signal;
 use villein_host::inbox::{Arrival, Sender};
-use villein_host::internal::start::{EmbedError, embed};
+use villein_host::run::embed::{EmbedError, embed};
 
 /// Longest wait for the agent's thread after its connection has closed.
 const EXIT_TIME: Duration = Duration::from_secs(5);

@@ -4,11 +4,9 @@ use crate::builder::Builder;
 use crate::error::Error;
 use crate::log::Log;
 use std::net::{IpAddr, SocketAddr};
-use villein_agent::internal::config::enrollment::keyring_path;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::setup::RawSources;
-use villein_agent::internal::config::values;
-use villein_agent::internal::model::join_token::JoinToken;
+use villein_agent::config::enrollment::keyring_path;
+use villein_agent::config::{File, Sources, values};
+use villein_agent::model::join_token::JoinToken;
 use villein_core::crypto::{Key, Keyring};
 
 /// The agent's flags and keys, and the methods that set them.
@@ -33,9 +31,9 @@ const METHODS: [(&str, &str); 16] = [
 
 impl Builder {
     /// Checks all that does not depend on the machine.
-    pub(crate) fn sources(&self) -> Result<(RawSources, Option<Keyring>), Error> {
+    pub(crate) fn sources(&self) -> Result<(Sources, Option<Keyring>), Error> {
         let invalid = |method: &str, why: &str| Error::InvalidConfig(reworded(&format!("{method}: {why}")));
-        let mut merged = RawConfig { log_level: Some(Log::level().into()), ..self.settings.clone() };
+        let mut merged = File { log_level: Some(Log::level().into()), ..self.settings.clone() };
         for problem in merged.hide_join_tokens() {
             let method = reworded(&problem.key);
             tracing::warn!(
@@ -71,7 +69,7 @@ impl Builder {
             None => return Err(invalid("Builder::accept_key", "it needs Builder::key as well")),
         };
         (merged.encrypt_key, merged.keyring_file) = (None, keyring.as_ref().and(keyring_path(&merged)));
-        let mut sources = RawSources { merged, is_embedded: true, ..RawSources::default() };
+        let mut sources = Sources { merged, is_embedded: true, ..Sources::default() };
         sources.enrollment.cluster = token.map(|token| token.cluster);
         Ok((sources, keyring))
     }

@@ -8,14 +8,13 @@ use crate::io::Outbox;
 use crate::limits::CATALOG_GLANCE;
 use crate::model::peer::PeerMessage;
 use crate::records::catalog_file::WITHHELD;
+use villein_core::catalog::{Action, Input, List, Peer, RequestId};
 use villein_core::command::Command;
-use villein_core::internal::catalog::{Action, Input, List, Peer, RequestId};
-use villein_core::internal::{earliest, is_gone, verifies_views};
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_core::time::{Instant, earliest};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// First bytes of a datagram of the catalog. Those of leases are all zero, and those of `doctor` are random.
 pub const CATALOG_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 1];
@@ -34,7 +33,7 @@ pub(super) struct Link {
 
 impl Agent {
     /// Whether no instance or leader is missing because this agent has just started.
-    pub(super) fn knows_instances(&self) -> bool {
+    pub fn knows_instances(&self) -> bool {
         self.catalog.is_complete()
             && self.ops.catalog_file.is_read()
             && !self.features.duties.report().is_loading_leaders()
@@ -75,7 +74,7 @@ impl Agent {
     /// Notes that the catalog must hear of a change of this member.
     pub(super) fn queue_for_catalog(&mut self, name: Text) {
         // Nobody may see a returned member with its old list.
-        if self.catalog.is_failed_owner(&name) && !is_gone(&self.node, &name) {
+        if self.catalog.is_failed_owner(&name) && !self.node.is_gone(&name) {
             self.link.next_update = self.clock.now;
         }
         self.link.changed.insert(name);
@@ -91,7 +90,7 @@ impl Agent {
         });
         self.catalog.handle(self.clock.now, Input::MembersChanged(changes.collect()), actions);
 
-        if verifies_views(&self.node) {
+        if self.node.verifies_views() {
             let missed = self.catalog.differences_from(Peer::all(&self.node));
             assert!(missed.is_empty(), "the catalog has missed changes of members: {missed:?}");
         }

@@ -9,9 +9,8 @@ use crate::features::health::without_drains;
 use crate::text::escape;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use villein_core::internal::{Owner, Snapshot};
 use villein_core::note::Level;
-use villein_core::snapshot::Restored;
+use villein_core::snapshot::{Owner, Restored, Snapshot};
 
 pub(super) fn claim(snapshot: &mut Snapshot, settings: &mut Settings, machine: u64) {
     let node = &settings.node;
@@ -38,18 +37,20 @@ pub(super) fn claim(snapshot: &mut Snapshot, settings: &mut Settings, machine: u
     settings.start_lines.push((Level::Warn, text));
 }
 
-/// The state files of another host; `None` unless this agent's snapshot is a copy.
-///
-/// The driver removes them and empties the events file before the first input. Once the agent has rewritten the snapshot,
-/// nothing would tell the next agent that they are copies.
-pub fn copied_files(agent: &Agent) -> Option<Vec<PathBuf>> {
-    let paths = StateFile::PERSONAL.iter().filter_map(|file| file.path(&agent.settings));
-    agent.settings.is_state_copied.then(|| paths.collect())
-}
+impl Agent {
+    /// The state files of another host; `None` unless this agent's snapshot is a copy.
+    ///
+    /// The driver removes them and empties the events file before the first input. Once the agent has rewritten the snapshot,
+    /// nothing would tell the next agent that they are copies.
+    pub fn copied_files(&self) -> Option<Vec<PathBuf>> {
+        let paths = StateFile::PERSONAL.iter().filter_map(|file| file.path(&self.settings));
+        self.settings.is_state_copied.then(|| paths.collect())
+    }
 
-/// Where the store's log would be. The driver looks for it before the first input, so that no command can overlook its keys.
-pub fn store_log(agent: &Agent) -> Option<PathBuf> {
-    agent.settings.state_file("store").map(|directory| directory.join("log"))
+    /// Where the store's log would be. The driver looks for it before the first input, so that no command can overlook its keys.
+    pub fn store_log(&self) -> Option<PathBuf> {
+        self.settings.state_file("store").map(|directory| directory.join("log"))
+    }
 }
 
 /// Has a host that has not joined yet retry the token's addresses. Any other only checks them as seeds, because it may outlive them all.

@@ -9,8 +9,7 @@ use crate::cx::file_stamps::FileKey;
 use crate::cx::request::{KvAnswer, KvClient, Response};
 use crate::cx::state_file::StateFiles;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
-use crate::io::Outbox;
-use crate::io::SyncTarget;
+use crate::io::{Outbox, SyncTarget};
 use crate::model::service::check_state::CheckState;
 use crate::model::shutdown::Ending;
 use crate::ops::reload::Answer;
@@ -19,12 +18,9 @@ use crate::records::config::Setback;
 use std::path::Path;
 use villein_core::command::{Command, CommandId};
 use villein_core::crypto::Keyring;
-use villein_core::internal::{
-    bar, catalog, give_up_awaited, hurry_snapshot, record_file_stamp, record_standing, replace_keyring, seal,
-};
-use villein_core::io as node_io;
 use villein_core::member::Status;
 use villein_core::text::Text;
+use villein_core::{catalog, io as node_io};
 use villein_rpc::voters::Voters;
 
 impl Agent {
@@ -62,7 +58,7 @@ impl Agent {
                 Effect::TlsFileWritten(path) => self.on_tls_file_written(&path, out),
                 Effect::HurryCatalog => self.ops.catalog_file.hurry(&self.file_stamps, self.clock.now),
                 Effect::RecordFileStamp(file, stamp) => self.record_file_stamp(file, stamp),
-                Effect::HurrySnapshot => hurry_snapshot(&mut self.node, self.clock.now),
+                Effect::HurrySnapshot => self.node.hurry_snapshot(self.clock.now),
                 Effect::SyncSnapshot => self.sync_snapshot(out),
                 Effect::DialSeeds => self.send(cluster::Input::DialSeeds, out),
                 Effect::Voters(voters) => self.on_voters(*voters, out),
@@ -80,10 +76,10 @@ impl Agent {
                 Effect::HandlerEnded(program, failure) => {
                     self.send(handlers::Input::Ended(&program, failure.as_deref()), out);
                 }
-                Effect::GiveUpAwaited => give_up_awaited(&mut self.node, self.clock.now),
-                Effect::RecordStanding(standing) => record_standing(&mut self.node, standing, self.clock.now),
+                Effect::GiveUpAwaited => self.node.give_up_awaited(self.clock.now),
+                Effect::RecordStanding(standing) => self.node.record_standing(standing, self.clock.now),
                 Effect::Seal(expelled) => self.on_seal(expelled, out),
-                Effect::Bar(hosts) => bar(&mut self.node, hosts),
+                Effect::Bar(hosts) => self.node.bar(hosts),
                 Effect::ReplaceKeyring(keyring) => self.replace_keyring(keyring, out),
                 Effect::PersistNext => self.send(cluster::Input::PersistNext, out),
                 Effect::Join { purpose, texts, replay } => {
@@ -103,17 +99,17 @@ impl Agent {
     }
 
     fn record_file_stamp(&mut self, file: FileKey, stamp: Text) {
-        record_file_stamp(&mut self.node, file.0, stamp, self.clock.now);
+        self.node.record_file_stamp(file.0, stamp, self.clock.now);
     }
 
     fn replace_keyring(&mut self, keyring: Keyring, out: &mut Outbox) {
-        replace_keyring(&mut self.node, keyring);
+        self.node.replace_keyring(keyring);
         with_cx!(self, out, |cx| self.ops.local.on_keyring_changed(cx));
     }
 
     fn sync_snapshot(&mut self, out: &mut Outbox) {
         // The node hands over the lines that it has gathered only at a tick.
-        hurry_snapshot(&mut self.node, self.clock.now);
+        self.node.hurry_snapshot(self.clock.now);
         self.drive_node(node_io::Input::Tick, out);
         out.sync(SyncTarget::Snapshot);
     }
@@ -123,7 +119,7 @@ impl Agent {
     }
 
     fn on_seal(&mut self, expelled: Option<Vec<Text>>, out: &mut Outbox) {
-        seal(&mut self.node, expelled);
+        self.node.seal(expelled);
         self.send_to_store(store::Input::SealChanged, out);
         self.follow_barred(out);
     }

@@ -38,8 +38,10 @@ impl Agent {
             Input::Signal(signal) => self.send(cluster::Input::Signal(signal), out),
             Input::Saved { id, result } => self.send(cluster::Input::Saved(id, result), out),
             Input::File { id, result } => self.on_file(id, result, out),
-            Input::Surroundings(environment) => self.on_process_env(environment, out),
-            Input::Remarks(lines) => with_cx!(self, out, |cx| self.ops.doctor.settings.take(lines, cx)),
+            Input::ProcessEnv(environment) => self.on_process_env(environment, out),
+            Input::ConfigWarnings(lines) => {
+                with_cx!(self, out, |cx| self.ops.doctor.settings.take(lines, cx))
+            }
             Input::Boottime { ahead } => {
                 self.settings.uptime_ahead = Some(ahead);
                 self.send(duties::Input::Boottime(ahead), out);
@@ -156,7 +158,7 @@ impl Agent {
     }
 
     fn on_refused(&mut self, by: SocketAddr, out: &mut Outbox) {
-        for name in villein_core::internal::embedded_at(&self.node, by).map(Into::into).collect::<Vec<_>>() {
+        for name in self.node.embedded_at(by).map(Into::into).collect::<Vec<_>>() {
             self.send(cluster::Input::ProgramRefuses(name), out);
         }
         self.drive_node(node_io::Input::Refused { by }, out);

@@ -29,8 +29,7 @@ use crate::cx::telemetry::Telemetry;
 use crate::cx::throttle::Throttle;
 use crate::features::cluster::{self, EnrollmentChange, LifecycleState};
 use crate::features::{self, Features, Seeds};
-use crate::io::Input;
-use crate::io::{Clock, Outbox};
+use crate::io::{Clock, Input, Outbox};
 use crate::model::expulsion::Seal;
 use crate::model::leaders::Leaders;
 use crate::model::records;
@@ -38,18 +37,15 @@ use crate::model::service::Services;
 use crate::model::voters::Voters;
 use crate::ops::{self, Ops};
 use std::collections::VecDeque;
-use villein_core::Node;
+use villein_core::catalog::{Catalog, Lists};
 use villein_core::command::CommandId;
-use villein_core::internal::catalog::{Catalog, Lists};
-use villein_core::internal::{
-    Snapshot, bar, collect_unmerged_events, earliest, new_embedded_node, new_node_with_catalog, seal,
-};
-use villein_core::io as node_io;
 use villein_core::member::Event;
 use villein_core::note::Level;
 use villein_core::rng::Rng;
-use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_core::snapshot::Snapshot;
+use villein_core::time::{Instant, earliest};
+use villein_core::{Node, io as node_io};
+use villein_sorted::SortedMap;
 
 /// One agent as a deterministic state machine.
 ///
@@ -158,8 +154,8 @@ macro_rules! sources {
 }
 
 // They use the macros above.
-pub(crate) mod catalog;
-pub(crate) mod claim;
+pub mod catalog;
+mod claim;
 mod effects;
 mod inputs;
 mod isolation;
@@ -176,11 +172,11 @@ mod ticks;
 mod voters;
 
 fn create_node(settings: &Settings, seed: [u8; 32], snapshot: Snapshot, now: Instant) -> Node {
-    let new_node = if settings.is_embedded { new_embedded_node } else { new_node_with_catalog };
+    let new_node = if settings.is_embedded { Node::embedded } else { Node::for_agent };
     let mut node = new_node(settings.node.clone(), seed, snapshot, now);
-    collect_unmerged_events(&mut node);
-    seal(&mut node, settings.enrollment.seal.as_ref().and_then(Seal::expelled));
-    bar(&mut node, settings.enrollment.barred.iter().map(|name| name[..].into()).collect());
+    node.collect_unmerged_events();
+    node.seal(settings.enrollment.seal.as_ref().and_then(Seal::expelled));
+    node.bar(settings.enrollment.barred.iter().map(|name| name[..].into()).collect());
     node
 }
 
@@ -337,6 +333,21 @@ impl Agent {
         self.node.members().map(|member| records::of_member(&member)).collect()
     }
 
+    /// The instances that the tags of the members do not carry.
+    pub fn lists(&self) -> &Lists {
+        self.catalog.lists()
+    }
+
+    /// Whether the agent cannot trust its view of services, so that its consumers refuse to answer.
+    pub fn has_stale_services(&self) -> bool {
+        self.features.cluster.report().incomplete.is_some() || !self.knows_instances()
+    }
+
+    /// Whether this client may hold a duty, and holds a lease or waits for one.
+    pub fn has_lease(&self, conn: crate::io::Conn) -> bool {
+        self.features.duties.report().has_lease(conn)
+    }
+
     /// Gives a feature an input.
     fn send<'a>(&mut self, input: impl Into<features::Input<'a>>, out: &mut Outbox) {
         with_cx!(self, out, |cx| self.features.handle(input, cx));
@@ -371,26 +382,6 @@ impl Agent {
         }
         self.log.end_bursts(self.clock, out);
     }
-}
-
-/// The instances that the tags of an agent's members do not carry.
-pub fn lists(agent: &Agent) -> &Lists {
-    agent.catalog.lists()
-}
-
-/// Whether an agent that has started has caught up with the catalog.
-pub fn knows_instances(agent: &Agent) -> bool {
-    agent.knows_instances()
-}
-
-/// Whether an agent cannot trust its view of services, so that its consumers refuse to answer.
-pub fn has_stale_services(agent: &Agent) -> bool {
-    agent.features.cluster.report().incomplete.is_some() || !agent.knows_instances()
-}
-
-/// Whether this client may hold a duty, and holds a lease or waits for one.
-pub fn has_lease(agent: &Agent, conn: crate::io::Conn) -> bool {
-    agent.features.duties.report().has_lease(conn)
 }
 
 #[cfg(test)]

@@ -5,11 +5,10 @@ use crate::features::{cluster, duties, handlers, store};
 use crate::io::{Conn, ConnOp, Outbox, Socket};
 use crate::records::service_events::Audience;
 use crate::text::escape;
-use villein_core::internal::{has_unmerged_events, heard_plaintext, take_unmerged_events};
 use villein_core::io::{self as node_io, StreamId, StreamOp};
 use villein_core::member::{Event, MemberEventKind, Status};
 use villein_core::note::Level;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 impl Agent {
     /// Gives the node an input and carries out its actions.
@@ -19,7 +18,7 @@ impl Agent {
         let mut node_out = std::mem::take(&mut self.node_out);
         self.node.set_date(u64::try_from(self.clock.unix_seconds).unwrap_or(0));
         self.node.handle(self.clock.now, input, &mut node_out);
-        let is_plaintext = heard_plaintext(&self.node);
+        let is_plaintext = self.node.heard_plaintext();
         self.follow_members(out);
         for action in node_out.actions() {
             match action {
@@ -140,11 +139,13 @@ impl Agent {
 
     /// Reports the members that have changed to watches, without waiting for Serf's coalescing.
     pub(super) fn report_members(&mut self, out: &mut Outbox) {
-        if !has_unmerged_events(&self.node) {
+        if !self.node.has_unmerged_events() {
             return;
         }
         // Listeners need only the last state of each member.
-        let last: SortedMap<_, _> = take_unmerged_events(&mut self.node)
+        let last: SortedMap<_, _> = self
+            .node
+            .take_unmerged_events()
             .into_iter()
             .map(|(kind, member)| (member.name.clone(), (kind, member)))
             .collect();

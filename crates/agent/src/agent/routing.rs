@@ -17,8 +17,8 @@ use crate::ops::reload::Answer;
 use crate::ops::status::StatusCollector;
 use crate::ops::why::Why;
 use std::net::SocketAddr;
+use villein_core::catalog;
 use villein_core::command::{CommandError, Reply};
-use villein_core::internal::catalog;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 

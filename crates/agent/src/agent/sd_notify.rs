@@ -10,8 +10,7 @@ use crate::features::cluster::{EXIT_MISCONFIGURED, EXIT_RESTART, LifecycleState}
 use crate::io::{Outbox, ServiceState};
 use crate::limits::{CLEARING_PATIENCE, EXIT_ALLOWANCE, STATUS_INTERVAL, WATCHDOG_INTERVAL_MIN};
 use villein_core::Node;
-use villein_core::internal::earliest;
-use villein_core::time::{Duration, Instant};
+use villein_core::time::{Duration, Instant, earliest};
 
 /// State of the agent, as it was reported to the service manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,21 +10,20 @@ use crate::model::service::changes::Change;
 use crate::model::service::{Health, Provider};
 use crate::records::service_events::Audience;
 use std::sync::Arc;
-use villein_core::internal::{take_changed_member, take_readmission};
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 
 impl Agent {
     /// Follows an input of the node.
     pub(super) fn follow_members(&mut self, out: &mut Outbox) {
-        while let Some((name, before)) = take_changed_member(&mut self.node) {
+        while let Some((name, before)) = self.node.take_changed_member() {
             self.follow_host(&name, before, out);
             if self.features.store.report().follows_members {
                 self.send(store::Input::MemberChanged(&name), out);
             }
             self.queue_for_catalog(name);
         }
-        if take_readmission(&mut self.node) {
+        if self.node.take_readmission() {
             self.send(cluster::Input::Readmitted, out);
             self.follow_barred(out);
         }

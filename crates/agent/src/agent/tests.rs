@@ -3,19 +3,16 @@
 mod released;
 
 use super::*;
-use crate::config::Machine;
-use crate::config::Settings;
-use crate::io::Action;
-use crate::io::{Clock, Conn, ConnEvent, Input};
+use crate::config::{Machine, Settings};
+use crate::io::{Action, Clock, Conn, ConnEvent, Input};
 use crate::limits::RPC_HANDSHAKE;
 use std::net::{IpAddr, Ipv4Addr};
 use villein_core::command::Reply;
 use villein_core::config::Config as NodeConfig;
 use villein_core::exchange_error::ExchangeError;
-use villein_core::internal::Snapshot;
 use villein_core::member::WireAddr;
-use villein_core::time::Duration;
-use villein_core::time::Instant;
+use villein_core::snapshot::Snapshot;
+use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
 use villein_rpc::request::{Handshake, VERSION};
 

@@ -10,8 +10,7 @@ use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
 use crate::io::Outbox;
 use crate::model::contact::{Contact, StaleReason};
 use crate::records;
-use villein_core::internal::{earliest, has_unmerged_events};
-use villein_core::time::Instant;
+use villein_core::time::{Instant, earliest};
 
 /// State that crosses between features, as it was last passed on.
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,7 +36,7 @@ impl Agent {
             (self.shared.catalog_changes != self.catalog.lists().changes()
                 || self.has_started && self.shared.knows_instances != self.knows_instances())
             .then_some(self.clock.now),
-            (self.has_started && has_unmerged_events(&self.node)).then_some(self.clock.now),
+            (self.has_started && self.node.has_unmerged_events()).then_some(self.clock.now),
             self.ops.deadline(),
             self.fan_outs.deadline(),
             self.http.deadline(),

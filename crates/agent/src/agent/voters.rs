@@ -6,8 +6,8 @@ use crate::io::Outbox;
 use crate::model::voters::Voters;
 use crate::text::escape;
 use std::net::SocketAddr;
-use villein_core::internal::store::{Body, Envelope};
 use villein_core::note::Level;
+use villein_core::store::{Body, Envelope};
 
 impl Agent {
     /// Gives the store an input, after what it must know of other features.

@@ -10,10 +10,10 @@ use crate::config::{Changes, Settings};
 use crate::model::account::Account;
 use crate::model::kv::{is_below, trees_overlap};
 use crate::text::escape;
-use villein_core::internal::store::kv::{self, Change, Op, Query, Scope, Verb};
+use villein_core::store::kv::{self, Change, Op, Query, Scope, Verb};
 use villein_core::text::Text;
 use villein_rpc::Request;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// Permission that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

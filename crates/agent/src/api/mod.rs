@@ -3,7 +3,7 @@
 //! All use one table of permissions ([`access`]), and one mechanism for long responses ([`listing`]).
 
 mod access;
-pub(crate) mod consul;
+pub mod consul;
 pub(crate) mod http;
 mod listing;
 pub(crate) mod rpc;

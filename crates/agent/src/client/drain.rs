@@ -367,7 +367,7 @@ mod tests {
     #[test]
     fn only_the_last_healthy_instance_is_worth_a_warning() {
         use crate::model::service::{SERVICES, Service, Services, State, write};
-        use villein_core::internal::catalog::Lists;
+        use villein_core::catalog::Lists;
         let member = |name: &str, services: &[(&str, State)]| {
             let service = |&(name, state): &(&str, State)| Service {
                 name: name.to_owned(),

@@ -2,11 +2,11 @@
 
 use crate::model::service::endpoint::{self, Endpoint};
 use crate::model::service::{Instance, SERVICES, Service, ServiceName, Services, State, write};
-use villein_core::internal::catalog::{self, List, Lists};
+use villein_core::catalog::{self, List, Lists};
 use villein_core::text::Text;
 use villein_rpc::instances::Listed;
 use villein_rpc::response::Member;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 const STATES: [(State, &str); 4] = [
     (State::Well, "healthy"),

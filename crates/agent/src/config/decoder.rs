@@ -9,7 +9,7 @@
 use super::entry::several::{joined, takes_one, takes_several};
 use super::lint::suspicious::lint_source;
 use super::lint::{self, type_hints, unknown_key};
-use super::raw::{RawConfig, Record, Setting, Slot, all_settings};
+use super::raw::{File, Record, Setting, Slot, all_settings};
 use crate::config::entry::handler::HandlerSpec;
 use crate::limits::TOKEN_SHORT;
 use crate::model::join_token::JoinToken;
@@ -19,7 +19,7 @@ use crate::text::secrets::{OMITTED, hide_keys, is_in_kv_keys, redacted};
 use crate::text::suggest::fold;
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// Key of another program's configuration, which has no meaning here.
 const IGNORED: &str = "MsgpackUseNewTimeFormat";
@@ -43,7 +43,7 @@ const DURATION: &str = "write it with its unit and in double quotes, like \"5s\"
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Decoded {
     /// The settings.
-    pub file: RawConfig,
+    pub file: File,
     /// Errors that fail `validate`: repeated keys, text that is not UTF-8. The agent starts and logs a warning.
     pub mistakes: Vec<Problem>,
     /// Suspicious values that may be intended: the agent and `validate` only warn about them.
@@ -187,7 +187,7 @@ struct Decoder {
 
 impl Decoder {
     fn take(&mut self, entries: Vec<Entry>) {
-        let mut file = RawConfig::default();
+        let mut file = File::default();
         // Keys of the file, and those inside each object.
         let mut inner: SortedMap<&'static str, Vec<&'static str>> = SortedMap::new();
         for setting in all_settings() {
@@ -655,7 +655,7 @@ mod tests {
         advice.lines().map(str::to_owned).collect()
     }
 
-    fn file(text: &str) -> RawConfig {
+    fn file(text: &str) -> File {
         decode(text.as_bytes()).unwrap_or_else(|why| panic!("{text}: {why:?}")).file
     }
 
@@ -745,7 +745,7 @@ mod tests {
 
     #[test]
     fn what_the_reference_accepts_is_accepted() {
-        let same = RawConfig { node_name: Some(Text::from("b")), ..RawConfig::default() };
+        let same = File { node_name: Some(Text::from("b")), ..File::default() };
         for text in [
             r#"{"NODE_NAME":"b"}"#,
             r#"{"node_name":"a","node_name":"b"}"#,
@@ -756,7 +756,7 @@ mod tests {
             assert_eq!(file(text), same, "{text}");
         }
         for text in ["{}", "null", " {} trailing"] {
-            assert_eq!(file(text), RawConfig::default(), "{text}");
+            assert_eq!(file(text), File::default(), "{text}");
         }
         let cut = file(r#"{"protocol":5.7,"query_size_limit":-1.9,"retry_max_attempts":1e300}"#);
         assert_eq!((cut.protocol, cut.query_size_limit), (Some(5), Some(-1)));
@@ -873,11 +873,8 @@ mod tests {
         let text =
             "{\"bogus\": 1, \"tags\": {\"a\": 1, \"b\": \"c\"},\n\"log_format\": \"json\",\n\"bind\": 5} x";
         let understood = decode(text.as_bytes()).expect_err("it is wrong").understood;
-        let expected = RawConfig {
-            tags: vec![("b".into(), "c".into())],
-            log_format: Some("json".into()),
-            ..RawConfig::default()
-        };
+        let expected =
+            File { tags: vec![("b".into(), "c".into())], log_format: Some("json".into()), ..File::default() };
         assert_eq!(
             (understood.file.clone(), understood.mistakes[0].line, understood.line("log_format")),
             (expected, Some(3), Some(2))

@@ -3,7 +3,7 @@
 use super::decoder::Problem;
 use super::entry::handler::Handler;
 use super::entry::{check, duty, entries, file, service};
-use super::raw::{RawConfig, Record};
+use super::raw::{File, Record};
 use super::values::allowed;
 
 /// Consequence of a [`Diagnostic`], the most serious first.
@@ -81,7 +81,7 @@ impl From<Diagnostic> for Problem {
 }
 
 /// Finds all errors of single keys, whatever the machine and the other sources are.
-pub fn key_errors(file: &RawConfig) -> Vec<Diagnostic> {
+pub fn key_errors(file: &File) -> Vec<Diagnostic> {
     let handlers = file.event_handlers.iter().enumerate().filter_map(|(index, spec)| {
         let error = Handler::from_spec(spec).err()?;
         Some(Diagnostic::fatal(format!("event_handlers[{index}]"), error.to_string()))

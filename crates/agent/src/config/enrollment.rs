@@ -3,7 +3,7 @@
 //! A running node cannot turn encryption on or change its label. So the agent stores the change as pending and restarts, and the
 //! host completes it before the next agent exists. Invariant: one atomic write commits a change, however many files it affects.
 
-use super::raw::RawConfig;
+use super::raw::File;
 use crate::model::expulsion::Seal;
 use crate::model::join_token::ClusterRef;
 use serde::{Deserialize, Serialize};
@@ -76,9 +76,9 @@ impl Enrollment {
     }
 
     /// Adds the label and the keyring file to merged settings that have none.
-    pub fn apply(&self, file: &RawConfig) -> RawConfig {
+    pub fn apply(&self, file: &File) -> File {
         let label = self.cluster.as_ref().map(|cluster| &cluster.label[..]).filter(|label| !label.is_empty());
-        RawConfig {
+        File {
             label: file.label.clone().or(label.map(Into::into)),
             keyring_file: match self.keyring {
                 KeyringOrigin::Configured => file.keyring_file.clone(),
@@ -105,16 +105,16 @@ impl fmt::Debug for NewKey {
 pub const LABEL_CONFLICT: &str = "the join token has another label than this host: remove 'label' from the configuration, and restart the agent";
 
 /// Path of the snapshot; `None` if the agent keeps no state.
-pub fn snapshot_path(file: &RawConfig) -> Option<&Path> {
+pub fn snapshot_path(file: &File) -> Option<&Path> {
     file.snapshot_path.as_deref().filter(|path| path.as_os_str() != "/dev/null" && path.file_name().is_some())
 }
 
 /// Where an enrolled host keeps its keys.
-pub fn keyring_path(file: &RawConfig) -> Option<PathBuf> {
+pub fn keyring_path(file: &File) -> Option<PathBuf> {
     file.keyring_file.clone().or_else(|| Some(snapshot_path(file)?.with_file_name("keyring.json")))
 }
 
 /// Whether a host with these settings can get its voters from a store.
-pub fn may_have_store(file: &RawConfig) -> bool {
+pub fn may_have_store(file: &File) -> bool {
     snapshot_path(file).is_some() || file.join_token_file.is_some()
 }

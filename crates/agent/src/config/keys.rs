@@ -17,7 +17,7 @@ use villein_core::text::{Secret, Text};
 
 record! {
     /// Settings of one source, a file or the command line.
-    RawConfig:
+    File:
     "Options": {
         /// Node name; must be unique in the cluster
         node_name: Text { flag: "-node=NAME", default: "host name" },

@@ -12,18 +12,18 @@ use self::leaves::leaves;
 use super::decoder::{Decoded, decode};
 use super::lint::effect::unmet_needs;
 use super::merge::same_names;
-use super::raw::{RawConfig, Record, Setting, all_settings, find_setting};
+use super::raw::{File, Record, Setting, all_settings, find_setting};
 use super::values;
 use crate::io::ConfigFile;
 use crate::model::tags::is_reserved;
 use serde_json::Value;
 use villein_core::text::Text;
 use villein_rpc::config::{ConfigValue, Configuration};
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// What these files configure without an agent. `Err` is the message for the operator.
 pub fn list_files(files: &[ConfigFile]) -> Result<Configuration, String> {
-    Listing::new(files, &RawConfig::default()).map(Listing::into_reply)
+    Listing::new(files, &File::default()).map(Listing::into_reply)
 }
 
 /// Values of settings, by whether they are in effect.
@@ -36,21 +36,21 @@ pub(crate) struct Listing {
 
 impl Listing {
     /// `Err` is the message for the operator.
-    pub(crate) fn new(files: &[ConfigFile], flags: &RawConfig) -> Result<Listing, String> {
+    pub(crate) fn new(files: &[ConfigFile], flags: &File) -> Result<Listing, String> {
         let mut attribution = Attribution::default();
         let mut layers = Vec::new();
         for ConfigFile { path, bytes } in files {
             let decoded = decode(bytes).map_err(|why| why.in_file(path))?;
             // Merging a file alone removes its values that override nothing, such as an empty string.
-            let layer = RawConfig::merged([decoded.file.clone()], &RawConfig::default());
+            let layer = File::merged([decoded.file.clone()], &File::default());
             attribution.add(layer, |key| Source::File { path: path.clone(), line: line_of(&decoded, key) });
             layers.push(decoded.file);
         }
-        attribution.add(RawConfig::merged([], flags), |key| {
+        attribution.add(File::merged([], flags), |key| {
             Source::Flag(find_setting(setting_of(key)).and_then(Setting::flag).map_or("", |(name, _)| name))
         });
 
-        let mut merged = RawConfig::merged(layers, flags);
+        let mut merged = File::merged(layers, flags);
         let rows = leaves(&mut merged).into_iter().map(|(key, value)| {
             Row::new(&key, value, attribution.sources.remove(&key).unwrap_or(Source::Default))
         });
@@ -60,7 +60,7 @@ impl Listing {
     }
 
     /// Applies the rules by which an agent departs from what is written.
-    fn interpret(&mut self, merged: &RawConfig) {
+    fn interpret(&mut self, merged: &File) {
         self.ignore(|row| row.tag().is_some_and(|name| is_reserved(&name)), "this tag is reserved");
         if merged.role.is_some() {
             self.ignore(|row| row.key == "tags[role]", "the setting role overrides it");
@@ -189,7 +189,7 @@ struct Attribution {
 }
 
 impl Attribution {
-    fn add(&mut self, mut layer: RawConfig, source_of: impl Fn(&str) -> Source) {
+    fn add(&mut self, mut layer: File, source_of: impl Fn(&str) -> Source) {
         // The merge counts a repeated list of voters once.
         if same_names(&self.voters, &layer.lease_voters) {
             layer.lease_voters.clear();

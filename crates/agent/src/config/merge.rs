@@ -7,22 +7,22 @@
 use super::decoder::decode;
 use super::lint::suspicious::lint_source;
 use super::origins::Origins;
-use super::raw::{RawConfig, Record, Setting, Slot};
+use super::raw::{File, Record, Setting, Slot};
 use crate::io::ConfigFile;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Settings of all sources combined.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MergedSources {
     /// The settings.
-    pub file: RawConfig,
+    pub file: File,
     /// Problems that do not prevent the start, each as a line for the log.
     pub warnings: Vec<String>,
 }
 
 /// Decodes files in their order, and then applies the flags. `Err` is the message for the operator.
-pub fn merge(files: &[ConfigFile], flags: &RawConfig) -> Result<MergedSources, String> {
+pub fn merge(files: &[ConfigFile], flags: &File) -> Result<MergedSources, String> {
     let (mut decoded, mut warnings) = (Vec::new(), Vec::new());
     for ConfigFile { path, bytes } in files {
         let read = decode(bytes).map_err(|why| why.in_file(path))?;
@@ -37,10 +37,10 @@ pub fn merge(files: &[ConfigFile], flags: &RawConfig) -> Result<MergedSources, S
     }
 }
 
-impl RawConfig {
+impl File {
     /// Merges these files, and then these flags.
-    pub fn merged(files: impl IntoIterator<Item = RawConfig>, flags: &RawConfig) -> RawConfig {
-        let mut merged = RawConfig::default();
+    pub fn merged(files: impl IntoIterator<Item = File>, flags: &File) -> File {
+        let mut merged = File::default();
         for file in files {
             merged.add(file, false);
         }
@@ -51,19 +51,19 @@ impl RawConfig {
     }
 
     /// Keys whose values differ in `other` and take effect only after a restart.
-    pub fn keys_for_a_restart(&self, other: &RawConfig) -> Vec<&'static str> {
+    pub fn keys_for_a_restart(&self, other: &File) -> Vec<&'static str> {
         let differing = self.differing_settings(other).into_iter();
         differing.filter(|setting| !setting.reload).map(|setting| setting.key).collect()
     }
 
     /// The settings whose values differ in `other`.
-    pub(crate) fn differing_settings(&self, other: &RawConfig) -> Vec<&'static Setting> {
+    pub(crate) fn differing_settings(&self, other: &File) -> Vec<&'static Setting> {
         let (mut before, mut after) = (self.clone(), other.clone());
         let pairs = before.places().zip(after.places());
         pairs.filter(|((_, before), (_, after))| before != after).map(|((setting, _), _)| setting).collect()
     }
 
-    fn add(&mut self, mut later: RawConfig, typed: bool) {
+    fn add(&mut self, mut later: File, typed: bool) {
         // Each file with duties may name the voters that they need.
         if same_names(&self.lease_voters, &later.lease_voters) {
             later.lease_voters.clear();
@@ -74,7 +74,7 @@ impl RawConfig {
 }
 
 /// Merges each value of `later` by the rule of its kind. `typed` says that the values come from flags.
-fn merge_slots(merged: &mut RawConfig, later: &mut RawConfig, typed: bool) {
+fn merge_slots(merged: &mut File, later: &mut File, typed: bool) {
     for ((_, place), (_, value)) in merged.places().zip(later.places()) {
         match (place, value) {
             (Slot::Text(place), Slot::Text(value)) => {
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn later_files_add_to_earlier_ones() {
-        let first = RawConfig {
+        let first = File {
             node_name: text("a"),
             rpc_auth: Some(Secret::from("t")),
             tags_file: Some("t.json".into()),
@@ -157,9 +157,9 @@ mod tests {
             enable_compression: Some(false),
             event_handlers: vec![line("a.sh")],
             start_join: vec![Text::from("one")],
-            ..RawConfig::default()
+            ..File::default()
         };
-        let nothing = RawConfig {
+        let nothing = File {
             node_name: text(""),
             rpc_auth: Some(Secret::from("")),
             tags_file: Some("".into()),
@@ -167,10 +167,10 @@ mod tests {
             retry_max_attempts: Some(0),
             retry_interval_ns: Some(0),
             replay_on_join: Some(false),
-            ..RawConfig::default()
+            ..File::default()
         };
-        assert_eq!(RawConfig::merged([first.clone(), nothing.clone()], &RawConfig::default()), first);
-        let second = RawConfig {
+        assert_eq!(File::merged([first.clone(), nothing.clone()], &File::default()), first);
+        let second = File {
             node_name: text("b"),
             rpc_auth: Some(Secret::from("u")),
             tags_file: Some("u.json".into()),
@@ -182,26 +182,24 @@ mod tests {
             enable_compression: Some(true),
             event_handlers: vec![line("b.sh")],
             start_join: vec![Text::from("two")],
-            ..RawConfig::default()
+            ..File::default()
         };
-        let expected = RawConfig {
+        let expected = File {
             tags: tags(&[("x", "a"), ("z", ""), ("x", "b"), ("y", "b")]),
             replay_on_join: Some(true),
             event_handlers: vec![line("a.sh"), line("b.sh")],
             start_join: vec![Text::from("one"), Text::from("two")],
             ..second.clone()
         };
-        assert_eq!(RawConfig::merged([first, second], &RawConfig::default()), expected);
+        assert_eq!(File::merged([first, second], &File::default()), expected);
     }
 
     #[test]
     fn a_boolean_that_was_typed_counts_also_when_it_is_false() {
-        let file =
-            RawConfig { replay_on_join: Some(true), enable_syslog: Some(true), ..RawConfig::default() };
-        let flags =
-            RawConfig { replay_on_join: Some(false), enable_compression: Some(true), ..RawConfig::default() };
-        let packed = RawConfig { enable_compression: Some(false), ..RawConfig::default() };
-        let merged = RawConfig::merged([file, packed], &flags);
+        let file = File { replay_on_join: Some(true), enable_syslog: Some(true), ..File::default() };
+        let flags = File { replay_on_join: Some(false), enable_compression: Some(true), ..File::default() };
+        let packed = File { enable_compression: Some(false), ..File::default() };
+        let merged = File::merged([file, packed], &flags);
         assert_eq!(merged.replay_on_join, Some(false));
         assert_eq!(merged.enable_syslog, Some(true));
         assert_eq!(merged.enable_compression, Some(true));
@@ -209,15 +207,15 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_switched_off_by_the_null_device() {
-        let of = |path: &str| RawConfig { snapshot_path: Some(path.into()), ..RawConfig::default() };
-        assert_eq!(RawConfig::merged([of("s")], &of("/dev/null")).snapshot_path, None);
-        assert_eq!(RawConfig::merged([of("/dev/null")], &of("s")).snapshot_path, Some("s".into()));
+        let of = |path: &str| File { snapshot_path: Some(path.into()), ..File::default() };
+        assert_eq!(File::merged([of("s")], &of("/dev/null")).snapshot_path, None);
+        assert_eq!(File::merged([of("/dev/null")], &of("s")).snapshot_path, Some("s".into()));
     }
 
     #[test]
     fn some_keys_need_a_restart() {
-        let before = RawConfig { bind: text("a"), mdns_disable_ipv6: Some(true), ..RawConfig::default() };
-        let after = RawConfig {
+        let before = File { bind: text("a"), mdns_disable_ipv6: Some(true), ..File::default() };
+        let after = File {
             bind: text("b"),
             log_level: text("debug"),
             tags: tags(&[("x", "y")]),
@@ -226,7 +224,7 @@ mod tests {
             leave_on_terminate: Some(true),
             skip_leave_on_interrupt: Some(true),
             label: text("blue"),
-            ..RawConfig::default()
+            ..File::default()
         };
         assert_eq!(before.keys_for_a_restart(&after), ["bind", "mdns.disable_ipv6", "label"]);
         assert!(after.keys_for_a_restart(&after).is_empty());

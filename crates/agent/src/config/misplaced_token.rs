@@ -5,13 +5,13 @@
 use super::decoder::Problem;
 use super::entry::handler::HandlerSpec;
 use super::lint::{Flaw, Kind, walk};
-use super::raw::{RawConfig, Slot};
+use super::raw::{File, Slot};
 use crate::model::join_token::JoinToken;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use villein_core::text::Text;
 
-impl RawConfig {
+impl File {
     /// Replaces each misplaced join token by [`JoinToken::HIDDEN`]. Returns a problem for each setting that had one.
     pub fn hide_join_tokens(&mut self) -> Vec<Problem> {
         let mut problems = Vec::new();

@@ -3,30 +3,29 @@
 //! A [`File`] holds what one source sets: `keys` is the table of its keys, and `merge` combines several. Merged [`Sources`] and
 //! facts about the host make the typed [`Settings`], from which an agent is created. Protocol defaults come from the core.
 
-pub(crate) mod decoder;
-pub(crate) mod diagnostic;
-pub(crate) mod enrollment;
-pub(crate) mod entry;
+pub mod decoder;
+pub mod diagnostic;
+pub mod enrollment;
+pub mod entry;
 mod facts;
-#[doc(hidden)]
 pub mod kept;
 mod keys;
-pub(crate) mod lint;
-pub(crate) mod listing;
-pub(crate) mod merge;
+pub mod lint;
+pub mod listing;
+pub mod merge;
 mod misplaced_token;
-pub(crate) mod origins;
+pub mod origins;
 mod parsed;
-pub(crate) mod raw;
+pub mod raw;
 pub(crate) mod redaction;
 pub(crate) mod reload;
-pub(crate) mod setup;
-pub(crate) mod values;
+pub mod setup;
+pub mod values;
 
 pub use self::facts::HostFacts;
 pub use self::parsed::{Dynamic, Settings};
-pub use self::raw::{RawConfig as File, Setting};
-pub use self::setup::RawSources as Sources;
+pub use self::raw::{File, Setting};
+pub use self::setup::Sources;
 use serde::{Deserialize, Serialize};
 use villein_core::time::Duration;
 

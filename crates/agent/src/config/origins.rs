@@ -5,26 +5,26 @@
 use super::decoder::{Decoded, Problem};
 use super::entry::Entry;
 use super::merge::same_names;
-use super::raw::{RawConfig, Record, Slot};
+use super::raw::{File, Record, Slot};
 use crate::config::lint::Flaw;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Sources of settings in their order, each with its path.
 #[derive(Debug, Default)]
 pub struct Origins {
     files: Vec<(String, Decoded)>,
-    flags: RawConfig,
+    flags: File,
 }
 
 impl Origins {
     /// Takes files, and the flags that override them.
-    pub fn new(files: Vec<(String, Decoded)>, flags: &RawConfig) -> Origins {
+    pub fn new(files: Vec<(String, Decoded)>, flags: &File) -> Origins {
         Origins { files, flags: flags.clone() }
     }
 
     /// All settings together.
-    pub fn merged(&self) -> RawConfig {
-        RawConfig::merged(self.files.iter().map(|(_, decoded)| decoded.file.clone()), &self.flags)
+    pub fn merged(&self) -> File {
+        File::merged(self.files.iter().map(|(_, decoded)| decoded.file.clone()), &self.flags)
     }
 
     /// Gives a problem of the merged settings the key and the line that it has in its file. Also returns the index of
@@ -53,7 +53,7 @@ impl Origins {
         [files, checks, duties, self.duplicates(|file| &file.services)].concat()
     }
 
-    fn duplicates<E: Entry>(&self, list: fn(&RawConfig) -> &Vec<E>) -> Vec<Problem> {
+    fn duplicates<E: Entry>(&self, list: fn(&File) -> &Vec<E>) -> Vec<Problem> {
         let (mut found, mut first) = (Vec::new(), SortedMap::new());
         let key = |index: usize| format!("{}[{index}].{}", E::LIST, E::ID);
         let entries = self.files.iter().enumerate().flat_map(|(at, (_, decoded))| {

@@ -16,7 +16,7 @@ use super::entry::handler::Handler;
 use super::entry::kv_token::{self, KvToken};
 use super::entry::service::{self, ServiceRule};
 use super::entry::tls;
-use super::raw::RawConfig;
+use super::raw::File;
 use super::{Changes, Discover, Facility, HostFacts, LogFormat, Machine, ServiceManager, values};
 use crate::config::entry::site_check;
 use crate::io::tls::TlsFiles;
@@ -35,7 +35,7 @@ use villein_core::note::Level;
 use villein_core::text::{Secret, Text};
 use villein_core::time::Duration;
 
-/// The settings of a running agent. Fields without a comment are documented in [`RawConfig`] or [`HostFacts`].
+/// The settings of a running agent. Fields without a comment are documented in [`File`] or [`HostFacts`].
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the table of settings documents the other fields")]
 pub struct Settings {
@@ -91,7 +91,7 @@ pub struct Settings {
     /// Whether the snapshot lacks the proof that only the agent has restarted.
     pub may_have_booted: bool,
     /// How this agent signs its state; `None` if its driver does not detect copies.
-    pub state_owner: Option<villein_core::internal::Owner>,
+    pub state_owner: Option<villein_core::snapshot::Owner>,
     /// Time by which the uptime of the host is ahead of the agent's clock, once the driver has reported it.
     pub uptime_ahead: Option<Duration>,
     pub tags_file: Option<PathBuf>,
@@ -144,7 +144,7 @@ impl Settings {
     /// The default settings of an agent around this node.
     pub fn new(node: NodeConfig, machine: Machine) -> Settings {
         let facts = HostFacts::new(SocketAddr::new(node.addr.ip(), node.port), machine);
-        let defaults = Settings::parse(&RawConfig::default(), facts).expect("the defaults are valid");
+        let defaults = Settings::parse(&File::default(), facts).expect("the defaults are valid");
         Settings { node, ..defaults }
     }
 
@@ -165,7 +165,7 @@ impl Settings {
     }
 
     /// Parses merged settings for a start. `Err` is the message for the operator.
-    pub fn parse(file: &RawConfig, facts: HostFacts) -> Result<Settings, String> {
+    pub fn parse(file: &File, facts: HostFacts) -> Result<Settings, String> {
         // The order of the checks decides which error is reported.
         values::check_first(file)?;
         let name = file.node_name.clone().unwrap_or_else(|| Text::from(facts.host_name.as_str()));
@@ -232,7 +232,7 @@ impl Settings {
     }
 
     /// Parses merged settings for a reload of the agent that runs with these. `Err` is the message for the operator.
-    pub fn reloaded(&self, file: &RawConfig) -> Result<Dynamic, String> {
+    pub fn reloaded(&self, file: &File) -> Result<Dynamic, String> {
         // Only a restart changes the name and the terms of leases.
         let scope =
             LeaseScope { node_name: &self.node.name, time: self.lease_time, voters: &self.lease_voters };
@@ -269,7 +269,7 @@ impl Dynamic {
 
     /// Parses the settings at a start, or at a reload that replaces `current`. There an invalid log level keeps the current
     /// one. `Err` is the message for the operator.
-    fn parse(file: &RawConfig, scope: LeaseScope<'_>, current: Option<&Dynamic>) -> Result<Dynamic, String> {
+    fn parse(file: &File, scope: LeaseScope<'_>, current: Option<&Dynamic>) -> Result<Dynamic, String> {
         // The order of the checks decides which error is reported.
         let docker = DockerRule::parse(file)?;
         let handlers = values::handlers(file)?;

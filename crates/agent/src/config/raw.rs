@@ -5,8 +5,8 @@
 
 use super::entry::handler::HandlerSpec;
 pub use super::keys::{
-    RawCheck, RawConfig, RawDuty, RawEncryptedPrefix, RawFile, RawKvKey, RawKvToken, RawService,
-    RawServiceCheck, RawSiteCheck, RawTls,
+    File, RawCheck, RawDuty, RawEncryptedPrefix, RawFile, RawKvKey, RawKvToken, RawService, RawServiceCheck,
+    RawSiteCheck, RawTls,
 };
 use super::lint::needs::Need;
 use std::path::PathBuf;
@@ -43,12 +43,12 @@ impl Setting {
 
 /// All top-level settings, group by group, as the help and the manual list them.
 pub fn all_settings() -> Vec<&'static Setting> {
-    RawConfig::KEYS.iter().collect()
+    File::KEYS.iter().collect()
 }
 
 /// The top-level setting with this key.
 pub fn find_setting(key: &str) -> Option<&'static Setting> {
-    RawConfig::KEYS.iter().find(|setting| setting.key == key)
+    File::KEYS.iter().find(|setting| setting.key == key)
 }
 
 /// Mutable place of a value, with its type and the rule that merges it.

@@ -2,9 +2,9 @@
 
 use super::lint::walk;
 use super::listing::leaves::{self, HIDDEN};
-use super::raw::{RawConfig, Slot};
+use super::raw::{File, Slot};
 use villein_core::text::Text;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// Shorter values protect nothing, and would match inside ordinary words.
 const SHORTEST: usize = 4;
@@ -17,7 +17,7 @@ pub(crate) struct Redactor {
 
 impl Redactor {
     /// Adds the secrets of these settings.
-    pub(crate) fn learn(&mut self, config: &RawConfig) {
+    pub(crate) fn learn(&mut self, config: &File) {
         walk(&mut config.clone(), "", &mut |_, slot| {
             if let Slot::Secret(Some(secret)) = slot
                 && secret.reveal().len() >= SHORTEST

@@ -8,20 +8,19 @@ use crate::config::diagnostic::{Diagnostic, Severity};
 use crate::config::entry::tls;
 use crate::config::merge::{MergedSources, merge};
 use crate::config::parsed::{Dynamic, Settings};
-use crate::config::raw::{RawConfig, Record, find_setting};
-use crate::config::setup::RawSources;
-use crate::config::values;
+use crate::config::raw::{Record, find_setting};
+use crate::config::{File, Sources, values};
 use crate::io::ConfigFile;
 use crate::model::tags::{TagChange, is_reserved};
 use std::path::PathBuf;
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// What a reload needs to know about the start and about earlier reloads.
 #[derive(Clone, Debug)]
 pub(crate) struct Reloader {
-    sources: RawSources,
+    sources: Sources,
     /// The files of the last accepted reload, if they differ from the files at the start.
     changed_files: Option<Vec<ConfigFile>>,
     /// Names of the tags that come from the configuration. All other tags were set at run time, and stay.
@@ -53,7 +52,7 @@ pub(crate) struct Unapplied {
 }
 
 impl Reloader {
-    pub(crate) fn new(sources: RawSources) -> Reloader {
+    pub(crate) fn new(sources: Sources) -> Reloader {
         let tags = values::tags(&sources.merged).unwrap_or_default();
         Reloader {
             sources,
@@ -68,7 +67,7 @@ impl Reloader {
     }
 
     /// What the agent has started with.
-    pub(crate) fn sources(&self) -> &RawSources {
+    pub(crate) fn sources(&self) -> &Sources {
         &self.sources
     }
 
@@ -131,7 +130,7 @@ impl Reloader {
 
     /// Plans the change of tags. Fails if the settings have tags besides a tags file, because only commands change that
     /// file.
-    fn change_of_tags(&mut self, file: &RawConfig, current: &Tags) -> Result<Option<TagChange>, String> {
+    fn change_of_tags(&mut self, file: &File, current: &Tags) -> Result<Option<TagChange>, String> {
         let mut set = values::tags(file)?;
         set.retain(|name, _| !is_reserved(name));
         let gone = |name: &&Text| !set.contains_key(*name);
@@ -161,7 +160,7 @@ fn keep_removed_tokens(new: &mut Dynamic, current: &Dynamic) -> Vec<&'static str
 
 /// Reasons why the next start with these settings would fail. Settings that take effect at once are left out, because
 /// their errors were already reported.
-fn restart_errors(file: &RawConfig) -> impl Iterator<Item = Diagnostic> + use<> {
+fn restart_errors(file: &File) -> impl Iterator<Item = Diagnostic> + use<> {
     let needs_no_facility = values::syslog(file).is_ok();
     // Lists of entries are dynamic, so their errors have already ended the reload.
     let refusals = file.refusals().map(|(key, reason)| Diagnostic::fatal(key, reason));

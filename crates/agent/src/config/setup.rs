@@ -2,7 +2,7 @@
 
 use super::enrollment::{Enrollment, snapshot_path};
 use super::merge::{MergedSources, merge};
-use super::raw::RawConfig;
+use super::raw::File;
 use super::{HostFacts, Settings};
 use crate::io::ConfigFile;
 use std::path::PathBuf;
@@ -13,15 +13,15 @@ pub struct Setup {
     /// The parsed settings.
     pub settings: Settings,
     /// Their origin.
-    pub sources: RawSources,
+    pub sources: Sources,
     pub(crate) machine_id: Option<u64>,
 }
 
 impl Setup {
     /// Parses the merged sources. `machine_id` is the fingerprint of the machine's ID, or 0 if it has none; without it, the
     /// agent takes any snapshot for its own. `Err` is the message for the operator.
-    pub fn new(sources: RawSources, facts: HostFacts, machine_id: Option<u64>) -> Result<Setup, String> {
-        let RawSources { merged, enrollment, is_binary, is_embedded, .. } = &sources;
+    pub fn new(sources: Sources, facts: HostFacts, machine_id: Option<u64>) -> Result<Setup, String> {
+        let Sources { merged, enrollment, is_binary, is_embedded, .. } = &sources;
         let settings = Settings {
             may_vote: *is_binary && merged.voter != Some(false) && snapshot_path(merged).is_some(),
             token_store: enrollment.cluster.as_ref().map(|cluster| cluster.store),
@@ -37,19 +37,19 @@ impl Setup {
 /// Settings that were built by hand have no sources.
 impl From<Settings> for Setup {
     fn from(settings: Settings) -> Setup {
-        Setup { settings, sources: RawSources::default(), machine_id: None }
+        Setup { settings, sources: Sources::default(), machine_id: None }
     }
 }
 
 /// Origin of the settings.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct RawSources {
+pub struct Sources {
     /// Files and directories, in the order of their flags.
     pub paths: Vec<PathBuf>,
     /// Settings from the command line, which take precedence over those of all files.
-    pub flags: RawConfig,
+    pub flags: File,
     /// All settings combined, as they were at the start.
-    pub merged: RawConfig,
+    pub merged: File,
     /// The files that the binary has started with. `villein config` decodes them again, because their text is their smallest form.
     pub files: Vec<ConfigFile>,
     /// What `init` or a join token adds. It is not part of `merged`, which a reload compares with the files.
@@ -60,7 +60,7 @@ pub struct RawSources {
     pub is_embedded: bool,
 }
 
-impl RawSources {
+impl Sources {
     /// Merges these files and the flags into `merged`. Returns the warnings; `Err` is the message for the operator.
     pub fn read(&mut self, files: &[ConfigFile]) -> Result<Vec<String>, String> {
         let MergedSources { file, warnings } = merge(files, &self.flags)?;

@@ -3,9 +3,9 @@
 use super::decoder::decode;
 use super::diagnostic::key_errors;
 use super::entry::duty::{self, LeaseScope};
-use super::raw::{RawConfig, RawDuty, Record, Setting, Slot, all_settings};
+use super::raw::{File, RawDuty, Record, Setting, Slot, all_settings};
 use super::reload::Reloader;
-use super::setup::{RawSources, Setup};
+use super::setup::{Setup, Sources};
 use super::{HostFacts, LEASE_TIME, Settings};
 use crate::cx::testing;
 use crate::io::ConfigFile;
@@ -21,8 +21,8 @@ fn files(texts: &[&str]) -> Vec<ConfigFile> {
     texts.iter().map(|text| ConfigFile { path: "f.json".to_owned(), bytes: text.as_bytes().into() }).collect()
 }
 
-fn read(texts: &[&str], flags: RawConfig) -> RawSources {
-    let mut sources = RawSources { flags, ..RawSources::default() };
+fn read(texts: &[&str], flags: File) -> Sources {
+    let mut sources = Sources { flags, ..Sources::default() };
     sources.read(&files(texts)).expect("the files are valid");
     sources
 }
@@ -31,12 +31,12 @@ fn facts() -> HostFacts {
     HostFacts::new(([127, 0, 0, 1], 7946).into(), testing::config().machine)
 }
 
-fn flags() -> RawConfig {
-    RawConfig { docker: Some("/s".into()), consul_addr: vec!["y:2".into()], ..RawConfig::default() }
+fn flags() -> File {
+    File { docker: Some("/s".into()), consul_addr: vec!["y:2".into()], ..File::default() }
 }
 
 fn reload_error(text: &str) -> Option<String> {
-    let mut reloader = Reloader::new(RawSources::default());
+    let mut reloader = Reloader::new(Sources::default());
     reloader.plan(&files(&[text]), &testing::config(), &Tags::new()).err()
 }
 
@@ -57,7 +57,7 @@ fn key_of_one_list_is_unknown_in_another() {
 #[test]
 fn check_of_a_row_applies_to_start_validate_and_reload() {
     let text = r#"{"docker": "yes"}"#;
-    let sources = read(&[text], RawConfig::default());
+    let sources = read(&[text], File::default());
     let error = key_errors(&sources.merged).remove(0);
     assert_eq!(error.key, "docker");
     assert_eq!(Setup::new(sources, facts(), None).err(), Some(error.reason.clone()));
@@ -67,14 +67,14 @@ fn check_of_a_row_applies_to_start_validate_and_reload() {
 #[test]
 fn start_reports_services_last_and_reload_before_exec() {
     let text = r#"{"services": [{"name": "a"}], "rpc_changes": "x"}"#;
-    let start = Setup::new(read(&[text], RawConfig::default()), facts(), None).err();
+    let start = Setup::new(read(&[text], File::default()), facts(), None).err();
     assert!(start.is_some_and(|why| why.starts_with("Invalid rpc_changes")));
     assert!(reload_error(text).is_some_and(|why| why.starts_with("Invalid service")));
 }
 
 #[test]
 fn reload_applies_entries_and_names_what_needs_a_restart() {
-    let mut reloader = Reloader::new(RawSources::default());
+    let mut reloader = Reloader::new(Sources::default());
     let plan = reloader
         .plan(&files(&[PLAIN, FURTHER]), &testing::config(), &Tags::new())
         .expect("the files are valid");
@@ -84,12 +84,12 @@ fn reload_applies_entries_and_names_what_needs_a_restart() {
 
 #[test]
 fn defaults_are_as_they_are_shown() {
-    let parsed = |file: &RawConfig| format!("{:?}", Settings::parse(file, facts()).expect("it is valid"));
-    let plain = parsed(&RawConfig::default());
-    assert_ne!(parsed(&RawConfig { profile: Some("wan".into()), ..RawConfig::default() }), plain);
+    let parsed = |file: &File| format!("{:?}", Settings::parse(file, facts()).expect("it is valid"));
+    let plain = parsed(&File::default());
+    assert_ne!(parsed(&File { profile: Some("wan".into()), ..File::default() }), plain);
 
     let mut seen = 0;
-    for (setting, slot) in RawConfig::default().places() {
+    for (setting, slot) in File::default().places() {
         // Other defaults are described in words.
         if setting.default.is_empty() || setting.default.contains(' ') {
             continue;
@@ -113,8 +113,8 @@ fn defaults_are_as_they_are_shown() {
 
 #[test]
 fn fields_are_named_like_their_keys() {
-    let shown = format!("{:#?}", RawConfig::default());
-    for (setting, slot) in RawConfig::default().places() {
+    let shown = format!("{:#?}", File::default());
+    for (setting, slot) in File::default().places() {
         let suffix = if matches!(slot, Slot::Duration(_)) { "_ns" } else { "" };
         let field = format!("    {}{suffix}: ", setting.key.replace('.', "_"));
         assert!(shown.contains(&field), "{}", setting.key);

@@ -5,7 +5,7 @@
 
 use super::decoder::{Problem, decode};
 use super::diagnostic::key_errors;
-use super::raw::RawConfig;
+use super::raw::File;
 use super::{Changes, DNS_DOMAIN, Facility, Family, LEASE_TIME, LogFormat, PROFILE, RETRY_INTERVAL, Runtime};
 use crate::config::entry::exec::{Allowed, AuthorizedKey};
 use crate::config::entry::handler::Handler;
@@ -61,29 +61,29 @@ const FACILITIES: [(&str, u8); 20] = [
 
 /// Log format for messages about a start with these sources. It is found as far as possible, even if the sources are
 /// refused.
-pub fn log_format_of_start(files: &[ConfigFile], flags: &RawConfig) -> LogFormat {
+pub fn log_format_of_start(files: &[ConfigFile], flags: &File) -> LogFormat {
     let understood = files.iter().map(|file| match decode(&file.bytes) {
         Ok(decoded) => decoded.file,
         Err(error) => error.understood.file,
     });
-    log_format(&RawConfig::merged(understood, flags)).unwrap_or_default()
+    log_format(&File::merged(understood, flags)).unwrap_or_default()
 }
 
 /// Runs the checks that come before all others at a start. `Err` is the message for the operator.
-pub fn check_first(file: &RawConfig) -> Result<(), String> {
+pub fn check_first(file: &File) -> Result<(), String> {
     consul::datacenter(file)?;
     super::entry::tls::listeners(file)?;
     docker::sockets(file).map(drop)
 }
 
 /// Event handlers.
-pub fn handlers(file: &RawConfig) -> Result<Vec<Handler>, String> {
+pub fn handlers(file: &File) -> Result<Vec<Handler>, String> {
     let parse = |spec| Handler::from_spec(spec).map_err(|error| error.to_string());
     file.event_handlers.iter().map(parse).collect()
 }
 
 /// Allowlist for remote execution.
-pub fn exec(file: &RawConfig) -> Result<Allowed, String> {
+pub fn exec(file: &File) -> Result<Allowed, String> {
     let mut allowed =
         allowed(file).map_err(|(at, why)| format!("Invalid exec allowlist: 'exec.allow[{at}]' {why}"))?;
     allowed.keys = authorized_keys(file)
@@ -95,7 +95,7 @@ pub fn exec(file: &RawConfig) -> Result<Allowed, String> {
 
 /// Each entry of `exec.authorized_keys`. `Err` has its key and the reason.
 pub(super) fn authorized_keys(
-    file: &RawConfig,
+    file: &File,
 ) -> impl Iterator<Item = Result<AuthorizedKey, (String, &'static str)>> {
     let lines = file.exec_authorized_keys.iter().enumerate();
     lines.map(|(at, line)| {
@@ -103,12 +103,12 @@ pub(super) fn authorized_keys(
     })
 }
 
-pub(super) fn allowed(file: &RawConfig) -> Result<Allowed, (usize, String)> {
+pub(super) fn allowed(file: &File) -> Result<Allowed, (usize, String)> {
     Allowed::new(&file.exec_allow, on(file.exec_plain), file.exec_user.clone())
 }
 
 /// DNS domain of the members, if the agent serves DNS.
-pub fn dns_domain(file: &RawConfig) -> Result<Option<String>, String> {
+pub fn dns_domain(file: &File) -> Result<Option<String>, String> {
     match Domain::parse(&cluster_domain(file)) {
         Ok(domain) => Ok(file.dns_addr.is_some().then(|| domain.to_string())),
         Err(why) => Err(format!("Invalid dns_domain: {why}")),
@@ -116,7 +116,7 @@ pub fn dns_domain(file: &RawConfig) -> Result<Option<String>, String> {
 }
 
 /// IP versions for multicast discovery; `None` without discovery.
-pub fn discovery(file: &RawConfig) -> Result<Option<Vec<Family>>, String> {
+pub fn discovery(file: &File) -> Result<Option<Vec<Family>>, String> {
     let families = [(Family::V4, on(file.mdns_disable_ipv4)), (Family::V6, on(file.mdns_disable_ipv6))];
     let families: Vec<Family> =
         families.into_iter().filter(|(_, off)| !off).map(|(family, _)| family).collect();
@@ -133,7 +133,7 @@ pub fn discovery(file: &RawConfig) -> Result<Option<Vec<Family>>, String> {
 }
 
 /// Warnings that do not prevent the start, each with its key.
-pub fn notices(file: &RawConfig) -> Vec<(&'static str, String)> {
+pub fn notices(file: &File) -> Vec<(&'static str, String)> {
     let mut notices = Vec::new();
     if file.exec_require_signature == Some(false) && !file.exec_authorized_keys.is_empty() {
         let text = "Warning: exec.require_signature is false, but requests must be signed while exec.authorized_keys lists a key: remove one of these settings";
@@ -180,7 +180,7 @@ pub fn notices(file: &RawConfig) -> Vec<(&'static str, String)> {
 }
 
 /// The keys whose values are raised to [`LEAST`], each with its name in Serf's messages.
-pub(super) fn raised_durations(file: &RawConfig) -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(super) fn raised_durations(file: &File) -> impl Iterator<Item = (&'static str, &'static str)> {
     let times = [
         ("retry_interval", "RetryInterval", file.retry_interval_ns),
         ("broadcast_timeout", "BroadcastTimeout", file.broadcast_timeout_ns),
@@ -190,7 +190,7 @@ pub(super) fn raised_durations(file: &RawConfig) -> impl Iterator<Item = (&'stat
 }
 
 /// Lowest level of log lines to print; the name may be in any case.
-pub fn log_level(file: &RawConfig) -> Result<Level, String> {
+pub fn log_level(file: &File) -> Result<Level, String> {
     let Some(name) = &file.log_level else { return Ok(Level::Info) };
     let name = name.to_string().to_uppercase();
     match name.as_str() {
@@ -204,7 +204,7 @@ pub fn log_level(file: &RawConfig) -> Result<Level, String> {
 }
 
 /// Format of the log.
-pub fn log_format(file: &RawConfig) -> Result<LogFormat, String> {
+pub fn log_format(file: &File) -> Result<LogFormat, String> {
     one_of(
         file.log_format.as_ref(),
         &[("text", LogFormat::Text), ("json", LogFormat::Json)],
@@ -213,12 +213,12 @@ pub fn log_format(file: &RawConfig) -> Result<LogFormat, String> {
 }
 
 /// Whether this node uses Villein's own dialect with other Villein nodes.
-pub(super) fn native(file: &RawConfig) -> Result<bool, String> {
+pub(super) fn native(file: &File) -> Result<bool, String> {
     one_of(file.dialect.as_ref(), &[("auto", true), ("serf", false)], ("dialect", " dialects"))
 }
 
 /// Users who may make changes over RPC.
-pub fn rpc_changes(file: &RawConfig) -> Result<Changes, String> {
+pub fn rpc_changes(file: &File) -> Result<Changes, String> {
     one_of(
         file.rpc_changes.as_ref(),
         &[("anybody", Changes::Anybody), ("group", Changes::Group)],
@@ -227,7 +227,7 @@ pub fn rpc_changes(file: &RawConfig) -> Result<Changes, String> {
 }
 
 /// Event loop that the operator chose.
-pub fn runtime(file: &RawConfig) -> Result<Runtime, String> {
+pub fn runtime(file: &File) -> Result<Runtime, String> {
     one_of(
         file.runtime.as_ref(),
         &[("auto", Runtime::Auto), ("smol", Runtime::Smol), ("glommio", Runtime::Glommio)],
@@ -236,12 +236,12 @@ pub fn runtime(file: &RawConfig) -> Result<Runtime, String> {
 }
 
 /// Syslog facility, if the log also goes to syslog.
-pub fn syslog(file: &RawConfig) -> Result<Option<Facility>, String> {
+pub fn syslog(file: &File) -> Result<Option<Facility>, String> {
     let facility = on(file.enable_syslog).then(|| facility(file)).transpose();
     facility.map_err(|why| format!("Syslog setup failed: {why}"))
 }
 
-pub(super) fn facility(file: &RawConfig) -> Result<Facility, String> {
+pub(super) fn facility(file: &File) -> Result<Facility, String> {
     let name = file.syslog_facility.as_ref().map_or_else(|| "LOCAL0".to_owned(), Text::to_string);
     let name = name.to_uppercase();
     let found = FACILITIES.iter().find(|(known, _)| *known == name);
@@ -249,7 +249,7 @@ pub(super) fn facility(file: &RawConfig) -> Result<Facility, String> {
 }
 
 /// Encryption key, if there is one.
-pub fn key(file: &RawConfig) -> Result<Option<Given>, String> {
+pub fn key(file: &File) -> Result<Option<Given>, String> {
     let typed = file.encrypt_key.as_ref();
     match typed.map(|key| decode_base64(key.reveal())).transpose() {
         Ok(bytes) => Ok(bytes.map(|bytes| Key::from_bytes(&bytes))),
@@ -258,12 +258,12 @@ pub fn key(file: &RawConfig) -> Result<Option<Given>, String> {
 }
 
 /// Keyring of that key alone.
-pub(super) fn own_keyring(file: &RawConfig) -> Result<Option<Keyring>, String> {
+pub(super) fn own_keyring(file: &File) -> Result<Option<Keyring>, String> {
     key(file)?.map(keyring).transpose()
 }
 
 /// Timing profile.
-pub fn profile(file: &RawConfig) -> Result<Profile, String> {
+pub fn profile(file: &File) -> Result<Profile, String> {
     let name = profile_name(file);
     let profile = Profile::named(&name).ok_or_else(|| format!("Unknown profile: {name}"))?;
     let failure_after = file.failure_after_ns.map_or(profile.failure_after, duration).max(LEAST);
@@ -271,7 +271,7 @@ pub fn profile(file: &RawConfig) -> Result<Profile, String> {
 }
 
 /// Tags of flags and files; they exclude a tags file.
-pub fn tags(file: &RawConfig) -> Result<Tags, String> {
+pub fn tags(file: &File) -> Result<Tags, String> {
     let tags = all_tags(file);
     if file.tags_file.is_some() && !tags.is_empty() {
         return Err(TAGS_WITH_FILE.to_owned());
@@ -280,7 +280,7 @@ pub fn tags(file: &RawConfig) -> Result<Tags, String> {
 }
 
 /// Tags of the settings. The deprecated role replaces a tag named `role`.
-fn all_tags(file: &RawConfig) -> Tags {
+fn all_tags(file: &File) -> Tags {
     let role = file.role.iter().map(|role| (Text::from("role"), role.clone()));
     file.tags.iter().cloned().chain(role).collect()
 }
@@ -314,7 +314,7 @@ pub fn keyring(key: Given) -> Result<Keyring, String> {
 }
 
 /// Adds the settings to a node that has its name, address, tags and keys. The checks have the order of Serf's.
-pub fn node(file: &RawConfig, node: NodeConfig) -> Result<NodeConfig, String> {
+pub fn node(file: &File, node: NodeConfig) -> Result<NodeConfig, String> {
     let protocol = protocol(file)?;
     let user_event_size_limit = event_limit(file)?;
     check_name(file, &node.name)?;
@@ -353,12 +353,12 @@ pub fn node(file: &RawConfig, node: NodeConfig) -> Result<NodeConfig, String> {
 
 /// Finds everything that is wrong with single keys, whatever the machine and the other sources are. Line numbers are
 /// not known here.
-pub fn problems(file: &RawConfig) -> Vec<Problem> {
+pub fn problems(file: &File) -> Vec<Problem> {
     key_errors(file).into_iter().map(Problem::from).collect()
 }
 
 /// Finds all conflicts between keys of the combined sources, each reported for the key that causes it.
-pub fn conflicts(file: &RawConfig) -> Vec<Problem> {
+pub fn conflicts(file: &File) -> Vec<Problem> {
     let mdns = if file.mdns_interface.is_some() { "mdns.interface" } else { "mdns.disable_ipv6" };
     let name = file.node_name.as_ref().and_then(|name| check_name(file, name).err());
     let too_long = protocol(file).ok().and_then(|protocol| check_tags(&all_tags(file), protocol).err());
@@ -377,7 +377,7 @@ pub fn conflicts(file: &RawConfig) -> Vec<Problem> {
 }
 
 /// Version of the Serf protocol to speak.
-pub(super) fn protocol(file: &RawConfig) -> Result<u8, String> {
+pub(super) fn protocol(file: &File) -> Result<u8, String> {
     let version = file.protocol.unwrap_or(5);
     let refused = |why: &str| Err(format!("Protocol version '{version}' {why}. Must be in range: [2, 5]"));
     match u8::try_from(version) {
@@ -387,7 +387,7 @@ pub(super) fn protocol(file: &RawConfig) -> Result<u8, String> {
     }
 }
 
-pub(super) fn event_limit(file: &RawConfig) -> Result<Option<usize>, String> {
+pub(super) fn event_limit(file: &File) -> Result<Option<usize>, String> {
     match file.user_event_size_limit.map(size) {
         Some(limit) if limit > limits::USER_EVENT => {
             Err(format!("user event size limit exceeds limit of {} bytes", limits::USER_EVENT))
@@ -396,7 +396,7 @@ pub(super) fn event_limit(file: &RawConfig) -> Result<Option<usize>, String> {
     }
 }
 
-pub(super) fn long_event_limit(file: &RawConfig) -> Result<Option<usize>, String> {
+pub(super) fn long_event_limit(file: &File) -> Result<Option<usize>, String> {
     match file.long_event_size_limit.map(size) {
         Some(limit) if limit > limits::LONG_EVENT => {
             Err(format!("long event size limit exceeds limit of {} bytes", limits::LONG_EVENT))
@@ -406,7 +406,7 @@ pub(super) fn long_event_limit(file: &RawConfig) -> Result<Option<usize>, String
 }
 
 /// Checks the node's own name if it accepts only plain names of others.
-fn check_name(file: &RawConfig, name: &[u8]) -> Result<(), String> {
+fn check_name(file: &File, name: &[u8]) -> Result<(), String> {
     if !on(file.validate_node_names) || is_plain_name(name) {
         return Ok(());
     }
@@ -428,7 +428,7 @@ fn check_tags(tags: &Tags, protocol: u8) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn label(file: &RawConfig) -> Result<Text, String> {
+pub(super) fn label(file: &File) -> Result<Text, String> {
     let label = file.label.clone().unwrap_or_default();
     let (length, bound) = (label.len(), limits::LABEL);
     if length > bound {
@@ -455,41 +455,41 @@ pub(super) fn on(flag: Option<bool>) -> bool {
 pub(crate) const AWAY_TIME: Duration = Duration::from_mins(10);
 
 /// Time for which this host may stay off after a shutdown.
-pub(crate) fn away_time(file: &RawConfig) -> Duration {
+pub(crate) fn away_time(file: &File) -> Duration {
     file.away_time_ns.map_or(AWAY_TIME, duration)
 }
 
-pub(super) fn lease_time(file: &RawConfig) -> Duration {
+pub(super) fn lease_time(file: &File) -> Duration {
     file.lease_time_ns.map_or(LEASE_TIME, duration)
 }
 
-pub(super) fn retry_interval(file: &RawConfig) -> Duration {
+pub(super) fn retry_interval(file: &File) -> Duration {
     file.retry_interval_ns.map_or(RETRY_INTERVAL, duration).max(LEAST)
 }
 
-pub(super) fn retry_max(file: &RawConfig) -> u32 {
+pub(super) fn retry_max(file: &File) -> u32 {
     u32::try_from(file.retry_max_attempts.unwrap_or(0).max(0)).unwrap_or(u32::MAX)
 }
 
-pub(super) fn profile_name(file: &RawConfig) -> String {
+pub(super) fn profile_name(file: &File) -> String {
     file.profile.as_ref().map_or_else(|| PROFILE.to_owned(), Text::to_string)
 }
 
 /// DNS domain of the cluster as it is written, whichever agent serves it.
-pub(super) fn cluster_domain(file: &RawConfig) -> String {
+pub(super) fn cluster_domain(file: &File) -> String {
     file.dns_domain.as_ref().map_or_else(|| DNS_DOMAIN.to_owned(), Text::to_string)
 }
 
-pub(super) fn binds_private(file: &RawConfig) -> bool {
+pub(super) fn binds_private(file: &File) -> bool {
     file.bind.as_ref().is_some_and(|bind| bind.starts_with(b"private"))
 }
 
 /// The encryption key, if there is one and it is valid.
-pub(super) fn configured_key(file: &RawConfig) -> Option<Key> {
+pub(super) fn configured_key(file: &File) -> Option<Key> {
     key(file).ok()??.ok()
 }
 
-pub(super) fn metric_sinks(file: &RawConfig) -> Vec<Sink> {
+pub(super) fn metric_sinks(file: &File) -> Vec<Sink> {
     let sinks = [(Sink::Statsd, &file.statsd_addr), (Sink::Statsite, &file.statsite_addr)];
     sinks.into_iter().filter(|(_, addr)| addr.is_some()).map(|(sink, _)| sink).collect()
 }
@@ -508,7 +508,7 @@ fn size(limit: i64) -> usize {
     usize::try_from(limit).unwrap_or(0)
 }
 
-pub(crate) fn accepted_warnings(file: &RawConfig) -> Result<Vec<Acceptance>, String> {
+pub(crate) fn accepted_warnings(file: &File) -> Result<Vec<Acceptance>, String> {
     let invalid = |why: String| format!("Invalid accept_warnings: {why}");
     if file.accept_warnings.len() > ACCEPTED_WARNINGS {
         return Err(invalid(format!(
@@ -520,7 +520,7 @@ pub(crate) fn accepted_warnings(file: &RawConfig) -> Result<Vec<Acceptance>, Str
     current.map(|entry| Acceptance::parse(&entry).map_err(invalid)).collect()
 }
 
-pub(crate) fn store_id(file: &RawConfig) -> Result<Option<u64>, String> {
+pub(crate) fn store_id(file: &File) -> Result<Option<u64>, String> {
     let Some(text) = &file.store_id else { return Ok(None) };
     let is_valid = text.len() == 16 && text.iter().all(u8::is_ascii_hexdigit);
     match u64::from_str_radix(&text.to_string(), 16) {
@@ -561,7 +561,7 @@ mod tests {
 
     #[test]
     fn nothing_given_is_the_default() {
-        let file = RawConfig::default();
+        let file = File::default();
         assert_eq!(log_level(&file), Ok(Level::Info));
         assert_eq!(log_format(&file), Ok(LogFormat::Text));
         assert_eq!(syslog(&file), Ok(None));
@@ -578,7 +578,7 @@ mod tests {
 
     #[test]
     fn every_setting_of_the_node_arrives() {
-        let file = RawConfig {
+        let file = File {
             protocol: Some(4),
             profile: text("wan"),
             failure_after_ns: Some(8_000_000_000),
@@ -604,7 +604,7 @@ mod tests {
             rejoin_after_leave: Some(true),
             replay_on_join: Some(true),
             keyring_file: Some("k".into()),
-            ..RawConfig::default()
+            ..File::default()
         };
         let expected = NodeConfig {
             protocol: 4,
@@ -639,7 +639,7 @@ mod tests {
 
     #[test]
     fn every_setting_of_the_agent_arrives() {
-        let file = RawConfig {
+        let file = File {
             profile: text("local"),
             rpc_auth: Some(Secret::from("t")),
             start_join: vec!["a".into()],
@@ -653,7 +653,7 @@ mod tests {
             keyring_file: Some("k".into()),
             statsd_addr: text("x:1"),
             dns_addr: text("x:2"),
-            ..RawConfig::default()
+            ..File::default()
         };
         let expected = Settings {
             profile_name: "local".to_owned(),
@@ -680,13 +680,13 @@ mod tests {
 
     #[test]
     fn levels_have_aliases() {
-        let level = |name| log_level(&RawConfig { log_level: text(name), ..RawConfig::default() });
+        let level = |name| log_level(&File { log_level: text(name), ..File::default() });
         assert_eq!(level("Debug"), Ok(Level::Debug));
         assert_eq!(level("error"), Ok(Level::Err));
         assert_eq!(level("warning"), Ok(Level::Warn));
         let refused = "Invalid log level: BOGUS. Valid log levels are: [TRACE DEBUG INFO WARN ERR]";
         assert_eq!(level("bogus"), Err(refused.to_owned()));
-        let format = |name| log_format(&RawConfig { log_format: text(name), ..RawConfig::default() });
+        let format = |name| log_format(&File { log_format: text(name), ..File::default() });
         assert_eq!(format("json"), Ok(LogFormat::Json));
         let refused = "Invalid log format: xml. Valid log formats are: [text json]";
         assert_eq!(format("xml"), Err(refused.to_owned()));
@@ -695,11 +695,7 @@ mod tests {
     #[test]
     fn a_facility_matters_only_with_syslog() {
         let of = |enabled, name| {
-            syslog(&RawConfig {
-                enable_syslog: Some(enabled),
-                syslog_facility: text(name),
-                ..RawConfig::default()
-            })
+            syslog(&File { enable_syslog: Some(enabled), syslog_facility: text(name), ..File::default() })
         };
         assert_eq!(of(true, "daemon"), Ok(Some(Facility(3))));
         assert_eq!(of(false, "bogus"), Ok(None));
@@ -709,11 +705,8 @@ mod tests {
     #[test]
     fn protocols_and_sizes_have_ranges() {
         let of = |protocol, limit| {
-            let file = RawConfig {
-                protocol: Some(protocol),
-                user_event_size_limit: Some(limit),
-                ..RawConfig::default()
-            };
+            let file =
+                File { protocol: Some(protocol), user_event_size_limit: Some(limit), ..File::default() };
             node(&file, plain()).map(|node| node.protocol)
         };
         let refused =
@@ -724,7 +717,7 @@ mod tests {
         assert_eq!(of(260, 1), refused(260, "too high"));
         let refused = "user event size limit exceeds limit of 9216 bytes";
         assert_eq!(of(5, 9217), Err(refused.to_owned()));
-        let label = |length| RawConfig { label: text(&"x".repeat(length)), ..RawConfig::default() };
+        let label = |length| File { label: text(&"x".repeat(length)), ..File::default() };
         assert!(node(&label(255), plain()).is_ok());
         let refused = "the label is 256 bytes long, but the limit is 255".to_owned();
         assert_eq!(node(&label(256), plain()).map(|_| ()), Err(refused));
@@ -732,18 +725,18 @@ mod tests {
 
     #[test]
     fn what_is_odd_is_said() {
-        let file = RawConfig {
+        let file = File {
             retry_interval_ns: Some(10),
             broadcast_timeout_ns: Some(-1_000_000_000),
             role: text("web"),
             tags: tags_of(&[("role", "db"), ("a", ""), ("b", "c=d"), ("a", "2")]),
             rejoin_after_leave: Some(true),
-            ..RawConfig::default()
+            ..File::default()
         };
-        let texts = |file: &RawConfig| notices(file).into_iter().map(|(_, text)| text).collect::<Vec<_>>();
-        let hosts = |hosts: &[&str]| RawConfig {
+        let texts = |file: &File| notices(file).into_iter().map(|(_, text)| text).collect::<Vec<_>>();
+        let hosts = |hosts: &[&str]| File {
             http_hosts: hosts.iter().map(|host| Text::from(*host)).collect(),
-            ..RawConfig::default()
+            ..File::default()
         };
         assert_eq!(texts(&hosts(&["web1.lan", "10.0.0.1", "::1"])), Vec::<String>::new());
         for odd in ["", "web1:80", "http://web1", "*.lan"] {
@@ -762,7 +755,7 @@ mod tests {
             tags(&file),
             Ok(tags_of(&[("a", "2"), ("b", "c=d"), ("role", "web")]).into_iter().collect())
         );
-        let file = RawConfig { tags_file: Some("t".into()), ..file };
+        let file = File { tags_file: Some("t".into()), ..file };
         assert_eq!(tags(&file), Err(TAGS_WITH_FILE.to_owned()));
     }
 
@@ -770,7 +763,7 @@ mod tests {
     fn tags_fit_into_an_announcement() {
         let of = |length| {
             let tags = tags_of(&[("big", &"x".repeat(length))]).into_iter().collect();
-            node(&RawConfig::default(), NodeConfig { tags, ..plain() }).map(|node| node.tags.len())
+            node(&File::default(), NodeConfig { tags, ..plain() }).map(|node| node.tags.len())
         };
         assert_eq!(of(400), Ok(1));
         let refused = of(510).expect_err("it is too long");
@@ -780,7 +773,7 @@ mod tests {
     #[test]
     fn who_wants_plain_names_has_one() {
         let of = |name: &str, validate| {
-            let file = RawConfig { validate_node_names: Some(validate), ..RawConfig::default() };
+            let file = File { validate_node_names: Some(validate), ..File::default() };
             node(&file, NodeConfig { name: name.into(), ..plain() }).map(|node| node.name)
         };
         assert_eq!(of("a_b-c.d", true), Ok("a_b-c.d".into()));
@@ -791,7 +784,7 @@ mod tests {
 
     #[test]
     fn keys_are_base64_first_and_long_enough_later() {
-        let of = |word| key(&RawConfig { encrypt_key: Some(Secret::from(word)), ..RawConfig::default() });
+        let of = |word| key(&File { encrypt_key: Some(Secret::from(word)), ..File::default() });
         assert_eq!(of("!!"), Err("Invalid encryption key: illegal base64 data at input byte 0".to_owned()));
         let short = of("YWJj").expect("it is base64").expect("it was given");
         assert_eq!(keyring(short), Err("key size must be 16, 24 or 32 bytes".to_owned()));
@@ -803,12 +796,12 @@ mod tests {
     fn discovery_uses_what_is_left_of_the_families() {
         let of = |discover: &str, interface: &str, ipv4: bool, ipv6: bool| {
             let given = |name: &str| text(name).filter(|name| !name.is_empty());
-            discovery(&RawConfig {
+            discovery(&File {
                 discover: given(discover),
                 mdns_interface: given(interface),
                 mdns_disable_ipv4: Some(ipv4),
                 mdns_disable_ipv6: Some(ipv6),
-                ..RawConfig::default()
+                ..File::default()
             })
         };
         assert_eq!(of("x", "lo", false, false), Ok(Some(vec![Family::V4, Family::V6])));
@@ -842,7 +835,7 @@ mod tests {
         let file = |path: &str, bytes: &[u8]| ConfigFile { path: path.to_owned(), bytes: bytes.to_vec() };
         let files =
             [file("a", b"{\"bind\":\"x\",\"log_level\":\"warn\"}"), file("b", b"{\"bind\":\"y\"}\n{}")];
-        let flags = RawConfig { log_level: text("debug"), ..RawConfig::default() };
+        let flags = File { log_level: text("debug"), ..File::default() };
         let merged = merge(&files, &flags).expect("both are right");
         assert_eq!((merged.file.bind, merged.file.log_level), (text("y"), text("debug")));
         assert_eq!(merged.warnings, ["b:2: what follows the first JSON value is ignored"]);
@@ -855,10 +848,7 @@ mod tests {
         let of = |texts: &[&str], flag: Option<&str>| {
             let file = |text: &&str| ConfigFile { path: "c".to_owned(), bytes: text.as_bytes().to_vec() };
             let files: Vec<ConfigFile> = texts.iter().map(file).collect();
-            log_format_of_start(
-                &files,
-                &RawConfig { log_format: flag.and_then(text), ..RawConfig::default() },
-            )
+            log_format_of_start(&files, &File { log_format: flag.and_then(text), ..File::default() })
         };
         let json = r#"{"log_format": "json", "bogus": 1}"#;
         assert_eq!(of(&[json, "{"], None), LogFormat::Json);
@@ -870,7 +860,7 @@ mod tests {
 
     #[test]
     fn everything_wrong_is_found_with_its_key() {
-        let file = RawConfig {
+        let file = File {
             event_handlers: vec![HandlerSpec::Line("x".into()), HandlerSpec::Line("bogus=x".into())],
             log_level: text("x"),
             log_format: text("x"),
@@ -887,7 +877,7 @@ mod tests {
             tags_file: Some("t".into()),
             node_name: text("a b"),
             validate_node_names: Some(true),
-            ..RawConfig::default()
+            ..File::default()
         };
         let keys =
             |problems: Vec<Problem>| problems.into_iter().map(|problem| problem.key).collect::<Vec<_>>();
@@ -907,7 +897,7 @@ mod tests {
         assert_eq!(keys(problems(&file)), alone);
         // The size of the tags depends on the protocol version, which is invalid here.
         assert_eq!(keys(conflicts(&file)), ["mdns.interface", "node_name", "tags_file"]);
-        let file = RawConfig { protocol: None, ..file };
+        let file = File { protocol: None, ..file };
         assert_eq!(keys(conflicts(&file)), ["mdns.interface", "node_name", "tags", "tags_file"]);
     }
 
@@ -916,12 +906,12 @@ mod tests {
     fn each_default_of_the_table_is_the_one_in_force() {
         use crate::config::raw::{Record, Slot};
         use crate::config::{HostFacts, Settings};
-        let in_force = |merged: RawConfig| {
+        let in_force = |merged: File| {
             let machine = Machine { os: String::new(), arch: String::new(), cpu_count: 1, pid: 1 };
             let facts = HostFacts::new(([10, 0, 0, 1], 7946).into(), machine);
             format!("{:?}", Settings::parse(&merged, facts).expect("a default is valid"))
         };
-        let mut written = RawConfig::default();
+        let mut written = File::default();
         for (setting, slot) in written.places() {
             match (slot, setting.default) {
                 (Slot::Text(place), word) if !word.is_empty() && !word.contains(' ') => {
@@ -935,7 +925,7 @@ mod tests {
                 _ => {}
             }
         }
-        assert!(written.keys_for_a_restart(&RawConfig::default()).len() > RawConfig::KEYS.len() / 3);
-        assert_eq!(in_force(written), in_force(RawConfig::default()));
+        assert!(written.keys_for_a_restart(&File::default()).len() > File::KEYS.len() / 3);
+        assert_eq!(in_force(written), in_force(File::default()));
     }
 }

@@ -10,11 +10,11 @@ use crate::model::kv::is_below;
 use crate::model::marker::Marker;
 use crate::model::presence::Presence;
 use villein_core::Node;
-use villein_core::internal::catalog::Lists;
-use villein_core::internal::store::kv::{Op, Verb};
+use villein_core::catalog::Lists;
+use villein_core::store::kv::{Op, Verb};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The announcements by prefix, so that a write does not visit the lists of all hosts.
 #[derive(Debug, Default)]

@@ -5,8 +5,7 @@ use crate::cx::effect::ReplyTo;
 use crate::limits::{SPREAD_AT_ONCE, SPREAD_PAUSE};
 use std::net::SocketAddr;
 use villein_core::command::Command;
-use villein_core::internal::MemberHead;
-use villein_core::member::{Status, Versions};
+use villein_core::member::{MemberHead, Status, Versions};
 use villein_core::time::Instant;
 
 /// The last message to all, and those that have not got it yet.

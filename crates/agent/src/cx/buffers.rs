@@ -9,7 +9,7 @@ use crate::limits::ACCOUNT_BUFFERS;
 use crate::model::account::{Account, Ledger};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
-use villein_core::internal::store::kv::{Error, Found, Limit};
+use villein_core::store::kv::{Error, Found, Limit};
 
 #[derive(Debug, Default)]
 pub(crate) struct Buffers {

@@ -1,7 +1,7 @@
 //! Counters of dropped and refused input, for `info` and the metrics.
 
 use super::throttle::Throttle;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Totals since the start of the agent. State is not kept here: features report it themselves.
 #[derive(Debug, Default)]

@@ -21,14 +21,14 @@ use crate::model::shutdown::Departure;
 use crate::model::tags::TagChange;
 use crate::model::voters::Voters;
 use crate::render::given_templates::GivenTemplates;
+use villein_core::catalog::List;
 use villein_core::command::{Command, Reply};
 use villein_core::crypto::Keyring;
-use villein_core::internal::catalog::List;
 use villein_core::io::StreamId;
 use villein_core::lease::WantId;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Something that the agent does on behalf of a feature, an operation or a client.
 #[derive(Debug)]
@@ -112,7 +112,7 @@ pub(crate) enum Effect {
     /// The members of the snapshot that have not answered count as failed.
     GiveUpAwaited,
     /// The next agent must know this conclusion.
-    RecordStanding(villein_core::internal::Standing),
+    RecordStanding(villein_core::snapshot::Standing),
     /// Seal the node against these hosts, or end its seal.
     Seal(Option<Vec<Text>>),
     /// These hosts have been expelled, and have not come back with the new key.

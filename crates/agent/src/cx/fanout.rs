@@ -18,7 +18,7 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The answer of each member by its name.
 pub(crate) type Answers = SortedMap<Text, Result<Box<[u8]>, NoAnswer>>;

@@ -4,11 +4,10 @@
 //! A failed write counts until a later one succeeds. No fault counts for longer than [`FAULT_MEMORY`] after it was last seen.
 
 use super::refusals::Refusals;
-use crate::limits::PROBLEM_TEXT;
-use crate::limits::{FAULT_MEMORY, SNAPSHOT_FAULT_MEMORY};
+use crate::limits::{FAULT_MEMORY, PROBLEM_TEXT, SNAPSHOT_FAULT_MEMORY};
 use crate::text::escape;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// A file that has its own code for writing. [`super::state_file`] tracks the failures of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,9 +10,9 @@ use super::Cx;
 use super::effect::Effect;
 use std::fmt;
 use std::path::Path;
-use villein_core::internal::Snapshot;
+use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 use xxhash_rust::xxh64::xxh64;
 
 /// Identifies a generated file by a hash of its path.

@@ -5,7 +5,7 @@
 
 use crate::io::{ChildId, FileId};
 use villein_core::io::StreamId;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Part that starts children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,9 +14,8 @@ use crate::limits::{LOG_BACKLOG, LOG_LINE_BYTES, LOG_LINES};
 use crate::model::join_token::JoinToken;
 use crate::text::time::{TIME, local, time_text, with_offset};
 use std::collections::VecDeque;
-use villein_core::internal::earliest;
 use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_core::time::{Instant, earliest};
 
 /// Line of the log.
 #[derive(Debug)]

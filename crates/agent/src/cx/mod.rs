@@ -7,7 +7,7 @@
 pub(crate) mod announced_prefixes;
 pub(crate) mod broadcast;
 pub(crate) mod buffers;
-pub(crate) mod child;
+pub mod child;
 pub(crate) mod counters;
 pub(crate) mod effect;
 pub(crate) mod fanout;
@@ -47,7 +47,7 @@ use crate::model::peer::PeerMessage;
 use crate::model::presence::Presence;
 use crate::model::service::Services;
 use crate::model::voters::Voters;
-use villein_core::internal::catalog::{List, Lists};
+use villein_core::catalog::{List, Lists};
 use villein_core::io::StreamId;
 use villein_core::text::Text;
 

@@ -7,7 +7,7 @@ use crate::limits::{PROBLEM_TEXT, REFUSAL_MEMORY, REFUSALS, REFUSALS_LOGGED};
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Debug, Default)]

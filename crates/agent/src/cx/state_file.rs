@@ -7,14 +7,13 @@
 use super::Cx;
 use super::ids::FileOwner;
 use crate::config::Settings;
-use crate::io::Tail;
-use crate::io::{Contents, FileContents, FileId, FileOp};
+use crate::io::{Contents, FileContents, FileId, FileOp, Tail};
 use crate::limits::{APPENDED_BYTES, RECORDS_WRITE_RATE, WRITABLE_RETRY};
 use crate::text::escape;
 use std::path::PathBuf;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// A file in which the agent stores state for its next run.

@@ -16,7 +16,7 @@ use std::fmt::Write as _;
 use villein_core::metric::{Kind, Metric, Tally};
 use villein_core::time::{Duration, Instant};
 use villein_core::{Node, Stats};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// First part of every name.
 const PREFIX: &str = "serf-agent";

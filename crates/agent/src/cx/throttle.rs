@@ -9,7 +9,7 @@ use crate::limits::{BURST_LINES, LOSS_INTERVAL, ORDINARY_INTERVAL};
 use std::fmt;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Counter for one kind of loss.
 #[derive(Debug, Default)]

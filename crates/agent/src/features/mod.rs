@@ -9,21 +9,21 @@
 //! A feature gets one `Tick` at the end of an input of the agent if its deadline has passed, if it has had other inputs,
 //! or if the member list has changed. So it can record what happens and do the work once. Otherwise it is not called.
 
-pub(crate) mod cluster;
+pub mod cluster;
 pub(crate) mod dns;
-pub(crate) mod duties;
+pub mod duties;
 pub(crate) mod exec;
-pub(crate) mod files;
-pub(crate) mod handlers;
+pub mod files;
+pub mod handlers;
 pub(crate) mod health;
-pub(crate) mod instances;
+pub mod instances;
 pub(crate) mod store;
 
 use crate::config::Settings;
 use crate::cx::Cx;
 
-use villein_core::internal::{Snapshot, earliest};
-use villein_core::time::Instant;
+use villein_core::snapshot::Snapshot;
+use villein_core::time::{Instant, earliest};
 
 /// Generates what is the same for all features from the list of them.
 macro_rules! features {

@@ -170,10 +170,10 @@ pub enum Input<'a> {
         now: Option<IpAddr>,
     },
     /// Process environment. It comes before [`Started`](Input::Started).
-    Surroundings(ProcessEnv),
+    ProcessEnv(ProcessEnv),
     /// [Warnings](crate::config::lint) about the settings, a line each. If there are any, they follow
     /// [`Started`](Input::Started) or [`ConfigRead`](Input::ConfigRead).
-    Remarks(Vec<String>),
+    ConfigWarnings(Vec<String>),
     /// A port for HTTP or DNS is taken, or the agent has got it after all.
     Listening {
         /// The address, as the settings name it.

@@ -5,19 +5,19 @@
 //! is enough to replay it.
 
 mod action;
-pub(crate) mod conn;
+pub mod conn;
 mod file;
-pub(crate) mod http_response;
+pub mod http_response;
 mod input;
-pub(crate) mod mounts;
+pub mod mounts;
 pub(crate) mod outbox;
-pub(crate) mod ownership;
-pub(crate) mod preflight;
-pub(crate) mod probe;
+pub mod ownership;
+pub mod preflight;
+pub mod probe;
 mod process_env;
 mod program;
-pub(crate) mod secret_files;
-pub(crate) mod tls;
+pub mod secret_files;
+pub mod tls;
 
 pub use self::action::{Action, Overwrite, SyncTarget, Tail};
 pub use self::conn::{Caller, Conn, ConnEvent, ConnOp};

@@ -23,7 +23,7 @@ pub struct Preflight {
     pub errors: Vec<SettingError>,
     /// Their other errors and their warnings, each with its file and line.
     pub warnings: Vec<String>,
-    /// The lines that a reload logs, as in `Input::Remarks`.
+    /// The lines that a reload logs, as in `Input::ConfigWarnings`.
     pub log_lines: Vec<String>,
     /// The duties with new addresses or routes that this host cannot hold.
     pub obstacles: Vec<AddressObstacle>,

@@ -1,6 +1,6 @@
 //! What each [`Account`](crate::model::account::Account) may use.
 
-use villein_core::internal::store::kv::{Usage, limits};
+use villein_core::store::kv::{Usage, limits};
 
 /// Requests that wait for the store, and the bytes of their keys and values.
 pub(crate) const ACCOUNT_REQUESTS: usize = 8192;

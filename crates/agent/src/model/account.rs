@@ -3,7 +3,7 @@
 //! Invariant: no account can use up the allowance of another. Only tokens also have a common bound, which takes several to reach.
 
 use crate::limits::TOKEN_ALLOWANCES;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,7 +9,7 @@ use crate::limits::{
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
 use villein_core::wire::native;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// Name of the event.

@@ -3,8 +3,8 @@
 use crate::model::marker::Marker;
 use crate::model::peer::Offer;
 use serde::{Deserialize, Serialize};
-use villein_core::internal::catalog::Lists;
-use villein_core::internal::election::Role;
+use villein_core::catalog::Lists;
+use villein_core::election::Role;
 use villein_core::text::Text;
 
 /// One election, as one of its hosts sees it. A new field needs a new message.

@@ -5,7 +5,7 @@
 use crate::limits::{AUDIT_FINDINGS, AUDIT_TEXT};
 use serde::{Deserialize, Serialize};
 use villein_rpc::response::NOT_EXAMINED;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// The kinds of findings that this release reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,6 @@
 use crate::limits::{FILTER_EXPRESSIONS_TEXT, FILTER_WIDTH, MATCH_STEPS_PER_LOOK};
 use villein_core::Node;
 use villein_core::expression::{Allowance, Expression, Extent};
-use villein_core::internal::{limit_width, width_of};
 use villein_core::limits::EXPRESSIONS;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
@@ -37,7 +36,7 @@ impl Filter {
         let count = [&request.name, &request.status].into_iter().filter(|expr| !expr.is_empty()).count();
         let mut allowance = Allowance::new(count + request.tags.len(), FILTER_EXPRESSIONS_TEXT)
             .ok_or_else(|| format!("Failed to compile regex: more than {EXPRESSIONS} expressions"))?;
-        limit_width(&mut allowance, FILTER_WIDTH);
+        allowance.limit_width(FILTER_WIDTH);
         let mut compile = |expr: &[u8]| {
             allowance.compile(expr, Extent::Whole).map_err(|why| {
                 let shown = crate::text::escape::line(expr);
@@ -57,7 +56,7 @@ impl Filter {
                 .collect::<Result<Vec<_>, String>>()?
                 .into_iter()
                 .collect(),
-            width: width_of(&allowance),
+            width: allowance.width(),
         })
     }
 

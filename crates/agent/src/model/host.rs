@@ -5,7 +5,7 @@ use villein_core::Node;
 use villein_core::member::Member as NodeMember;
 use villein_core::text::Text;
 use villein_rpc::response::Member;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 use crate::model::out_of_service;
 use crate::model::records;

@@ -2,8 +2,8 @@
 
 use crate::limits::{ACCOUNT_BUFFERS, ACCOUNT_WATCHES, TOKEN_CAPACITY};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use villein_core::internal::store::kv::{Conflict, Error, Limit, SessionId, Usage, Verb, limits};
-pub use villein_template::internal::cleaned;
+use villein_core::store::kv::{Conflict, Error, Limit, SessionId, Usage, Verb, limits};
+pub use villein_template::cleaned;
 
 /// A verb of a transaction, by Consul's name.
 pub(crate) fn verb(name: &[u8], index: u64, session: SessionId) -> Option<Verb> {

@@ -7,7 +7,7 @@ use super::alerts::{EVENT, Group};
 use super::service::retirement::Retirement;
 use crate::limits::DUTY_ADDRESSES;
 use std::net::IpAddr;
-use villein_core::internal::catalog::{Definition, Instance, List};
+use villein_core::catalog::{Definition, Instance, List};
 use villein_core::limits::LEASE_NAME;
 use villein_core::member::Tags;
 use villein_core::text::Text;

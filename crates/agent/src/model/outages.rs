@@ -6,7 +6,7 @@ use super::service::endpoint::is_id;
 use crate::limits::{OUTAGE_HOST_NAME, OUTAGE_HOSTS, OUTAGE_SERVICES, SERVICES_MISSED};
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// The complete lists of one agent. A new field needs a new message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,8 +3,7 @@
 //! Whether a member is in service is another question, which [`out_of_service`](super::out_of_service) answers.
 
 use villein_core::Node;
-use villein_core::internal::MemberHead;
-use villein_core::member::{Absence, Status};
+use villein_core::member::{Absence, MemberHead, Status};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {

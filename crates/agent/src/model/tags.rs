@@ -10,7 +10,7 @@ use villein_core::limits::META;
 use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_core::wire::serf::encode_meta;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Tag that says which instance a record for a template stands for. In the catalog, it has the host name and port of an
 /// instance that is not routable. It is never shown.
@@ -27,7 +27,7 @@ pub(crate) fn set_instance_parts(tags: &mut Tags, name: &str, rest: impl std::fm
 }
 
 /// Whether only the agent sets the tag with this name.
-pub fn is_reserved(name: &[u8]) -> bool {
+pub(crate) fn is_reserved(name: &[u8]) -> bool {
     [UNAVAILABLE_TAG, SERVICES, INSTANCE_TAG].iter().any(|tag| name == tag.as_bytes())
 }
 
@@ -77,7 +77,7 @@ pub(crate) const TAGS_TOO_LONG_REMEDY: &str =
     "shorten service names or tags, or move tags that all services share to the host's tags";
 
 /// Tag of a host that is out of service; its value is the reason. Agents of Serf and of older releases carry it too.
-pub const UNAVAILABLE_TAG: &str = "villein_out";
+pub(crate) const UNAVAILABLE_TAG: &str = "villein_out";
 
 /// Change of tags. A name that is both deleted and set is set.
 #[derive(Debug)]

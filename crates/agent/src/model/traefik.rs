@@ -7,7 +7,7 @@ use super::service::Instance;
 use std::sync::Arc;
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 pub(crate) const ENABLE: &str = "traefik.enable";
 pub(crate) const DOCKER: &str = "@docker";

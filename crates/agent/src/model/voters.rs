@@ -5,11 +5,11 @@ use crate::model::out_of_service::is_in_maintenance;
 use crate::text::time::span;
 use std::net::SocketAddr;
 use villein_core::Node;
-use villein_core::internal::store::{Leadership, Link, Phase, ReplicaId, Seat, UnownedLog, VoterList};
 use villein_core::member::Member;
+use villein_core::store::{Leadership, Link, Phase, ReplicaId, Seat, UnownedLog, VoterList};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 #[derive(Debug, Default)]
 pub(crate) struct Voters {

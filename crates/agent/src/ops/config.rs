@@ -6,9 +6,9 @@
 
 use crate::config::listing::leaves::{self, HIDDEN};
 use crate::config::listing::{Listing, Row, Source};
-use crate::config::raw::{RawConfig, find_setting};
+use crate::config::raw::find_setting;
 use crate::config::reload::{Reloader, Unapplied};
-use crate::config::{Settings, values};
+use crate::config::{File, Settings, values};
 use crate::cx::Cx;
 use crate::cx::log::level_name;
 use crate::cx::request::{RequestId, Response};
@@ -96,13 +96,7 @@ struct KeyRows {
 }
 
 /// Lists the source of the primary key.
-fn apply_keyring(
-    listing: &mut Listing,
-    rows: KeyRows,
-    at_start: &RawConfig,
-    unapplied: &Unapplied,
-    cx: &Cx<'_>,
-) {
+fn apply_keyring(listing: &mut Listing, rows: KeyRows, at_start: &File, unapplied: &Unapplied, cx: &Cx<'_>) {
     let primary = cx.node.keyring().map(Keyring::primary);
     let is_valid = !unapplied.invalid.contains(KEY);
     if is_valid && cx.settings.dynamic.configured_key.as_ref() == primary {

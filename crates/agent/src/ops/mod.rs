@@ -14,8 +14,8 @@ pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod reload;
 pub(crate) mod security;
-pub(crate) mod status;
-pub(crate) mod why;
+pub mod status;
+pub mod why;
 
 use self::alerts::Alerts;
 use self::doctor::Doctor;
@@ -24,8 +24,7 @@ use self::reload::Reloads;
 use self::security::Security;
 use self::status::StatusCollector;
 use self::why::Why;
-use crate::config::Settings;
-use crate::config::setup::RawSources;
+use crate::config::{Settings, Sources};
 use crate::cx::Cx;
 use crate::cx::state_file::StateFile;
 use crate::features::Features;
@@ -46,8 +45,7 @@ use crate::records::queued_departures::QueuedDepartures;
 use crate::records::service_events::ServiceEvents;
 use crate::records::sites::Sites;
 use crate::records::stored_changes::StoredChanges;
-use villein_core::internal::earliest;
-use villein_core::time::Instant;
+use villein_core::time::{Instant, earliest};
 
 /// All operations and records.
 #[derive(Debug)]
@@ -104,7 +102,7 @@ macro_rules! view_of {
 pub(crate) use view_of;
 
 impl Ops {
-    pub(crate) fn new(settings: &Settings, sources: &RawSources, seeds: &Seeds) -> Ops {
+    pub(crate) fn new(settings: &Settings, sources: &Sources, seeds: &Seeds) -> Ops {
         Ops {
             alerts: Alerts::default(),
             catch_up: CatchUp::default(),

@@ -13,7 +13,7 @@ use crate::records::View;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Status;
 use villein_core::text::Text;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// Most hosts that a remedy names in one command.
 const NAMED_HOSTS: usize = 8;

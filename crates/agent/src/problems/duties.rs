@@ -14,7 +14,7 @@ use crate::text::time::span;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::{Duty, StatusItem, VoterState};
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let Summary { duties, starting_voters, without_standby, foreign_holders, .. } = summary;

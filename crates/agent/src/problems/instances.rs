@@ -13,10 +13,9 @@ use crate::model::remedy::{self, Remedy};
 use crate::model::service::ServiceName;
 use crate::model::service::endpoint::{cluster_limit, host_limit};
 use crate::text::escape;
-use villein_core::internal::MemberHead;
-use villein_core::member::Status;
+use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The problems of this host.
 pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {

@@ -10,8 +10,8 @@ use crate::model::problem::{Code, Dependency, Placed, Problem, Severity};
 use crate::model::remedy::{self, argument};
 use crate::text::escape;
 use std::net::IpAddr;
-use villein_core::internal::{MemberHead, encrypted_callers, keyless_peers};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_core::member::MemberHead;
+use villein_sorted::{SortedMap, SortedSet};
 
 /// What the cluster says of such a member.
 pub(crate) const RUNS_WITHOUT_KEY: &str =
@@ -23,7 +23,7 @@ pub(super) fn problems(cx: &Cx<'_>) -> Vec<Problem> {
         return Vec::from_iter(of_keyless_host(cx));
     }
 
-    let addresses: SortedSet<IpAddr> = keyless_peers(cx.node).collect();
+    let addresses: SortedSet<IpAddr> = cx.node.keyless_peers().collect();
     if addresses.is_empty() {
         return Vec::new();
     }
@@ -35,7 +35,7 @@ pub(super) fn problems(cx: &Cx<'_>) -> Vec<Problem> {
 }
 
 fn of_keyless_host(cx: &Cx<'_>) -> Option<Problem> {
-    let caller = encrypted_callers(cx.node).next().filter(|_| cx.node.stats().members == 1)?;
+    let caller = cx.node.encrypted_callers().next().filter(|_| cx.node.stats().members == 1)?;
     let what = format!(
         "runs without an encryption key, but an encrypted cluster at {caller} still has it as a member"
     );

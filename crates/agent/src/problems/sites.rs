@@ -19,7 +19,7 @@ use crate::text::escape;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::response::StatusItem;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Whether each request passes for all hosts that send it.
 #[derive(Debug, Default)]

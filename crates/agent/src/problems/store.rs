@@ -11,7 +11,7 @@ use crate::model::remedy;
 use crate::model::status_items::item;
 use crate::records::View;
 use crate::text::time::span;
-use villein_core::internal::store::{Leadership, Link, Observation, Phase};
+use villein_core::store::{Leadership, Link, Observation, Phase};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::StatusItem;

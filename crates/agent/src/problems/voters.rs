@@ -10,7 +10,7 @@ use crate::model::voters::describe_unowned;
 use crate::records::View;
 use crate::text::time::span;
 use villein_core::gotext::duration;
-use villein_core::internal::store::{Divergence, Link, Phase, are_related};
+use villein_core::store::{Divergence, Link, Phase, are_related};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::VoterState;

@@ -2,11 +2,11 @@
 //!
 //! Settings are stored by their keys, and only if they are set. Invariant: only [`RecordedConfig`] exposes secrets to serde.
 
-use crate::config::HostFacts;
 use crate::config::enrollment::Enrollment;
 use crate::config::entry::handler::HandlerSpec;
 use crate::config::raw::{Record, Slot};
-use crate::config::setup::{RawSources, Setup};
+use crate::config::setup::Setup;
+use crate::config::{HostFacts, Sources};
 use crate::io::ConfigFile;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
@@ -28,7 +28,7 @@ pub struct RecordedConfig {
 
 impl RecordedConfig {
     /// Records the arguments of [`Setup::new`].
-    pub fn new(sources: &RawSources, facts: HostFacts, machine_id: Option<u64>) -> RecordedConfig {
+    pub fn new(sources: &Sources, facts: HostFacts, machine_id: Option<u64>) -> RecordedConfig {
         RecordedConfig {
             paths: sources.paths.iter().map(|path| path.as_os_str().as_encoded_bytes().into()).collect(),
             flags: values_of(&sources.flags),
@@ -43,7 +43,7 @@ impl RecordedConfig {
 
     /// Rebuilds what was recorded. `Err` says which setting this build does not know or refuses.
     pub fn setup(self) -> Result<Setup, String> {
-        let sources = RawSources {
+        let sources = Sources {
             paths: self.paths.into_iter().map(|text| OsString::from_vec(text.into()).into()).collect(),
             flags: record_of(self.flags)?,
             merged: record_of(self.merged)?,
@@ -164,8 +164,7 @@ fn put_records<R: Record>(place: &mut Vec<R>, records: Vec<Values>) -> bool {
 mod tests {
     use super::*;
     use crate::config::enrollment::{KeyringOrigin, NewKey};
-    use crate::config::raw::RawConfig;
-    use crate::config::{Family, Machine, ServiceManager};
+    use crate::config::{Family, File, Machine, ServiceManager};
     use std::net::SocketAddr;
     use villein_core::crypto::{Key, Keyring};
     use villein_core::note::Level;
@@ -226,26 +225,26 @@ mod tests {
 
     #[test]
     fn every_key_is_recorded_and_none_is_shown() {
-        let sources = RawSources { merged: full(), ..RawSources::default() };
+        let sources = Sources { merged: full(), ..Sources::default() };
         let config = RecordedConfig::new(&sources, facts(), None);
         assert!(!format!("{config:?}").contains("sekret"));
-        assert_eq!(config.merged.len(), RawConfig::KEYS.len());
+        assert_eq!(config.merged.len(), File::KEYS.len());
         assert_eq!(record_of(stored(&config).merged), Ok(sources.merged));
     }
 
     #[test]
     fn recorded_config_makes_the_same_setup() {
         let json = r#"{"docker": true, "services": [{"name": "b", "port": 2}], "event_handlers": [{"command": "x", "again": true}]}"#;
-        let mut sources = RawSources {
+        let mut sources = Sources {
             paths: vec![OsString::from_vec(b"/c\xff".to_vec()).into()],
-            flags: RawConfig { rpc_auth: Some("typed".into()), ..RawConfig::default() },
+            flags: File { rpc_auth: Some("typed".into()), ..File::default() },
             enrollment: Enrollment {
                 keyring: KeyringOrigin::Created,
                 new_key: Some(NewKey(vec![200; 16])),
                 ..Enrollment::default()
             },
             is_binary: true,
-            ..RawSources::default()
+            ..Sources::default()
         };
         sources.read(&[ConfigFile { path: "f".to_owned(), bytes: json.into() }]).expect("the file is valid");
 
@@ -259,7 +258,7 @@ mod tests {
 
     #[test]
     fn unknown_setting_is_named() {
-        let mut config = RecordedConfig::new(&RawSources::default(), facts(), None);
+        let mut config = RecordedConfig::new(&Sources::default(), facts(), None);
         config.merged.push(("new_key".to_owned(), Value::Flag(true)));
         let why = config.setup().expect_err("nobody knows it");
         assert_eq!(why, "the recording uses the setting 'new_key', which this build does not support");

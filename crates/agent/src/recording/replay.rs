@@ -7,7 +7,7 @@ use super::digest::Digest;
 use super::{Ending, Entry, Header, Reader};
 use crate::agent::Agent;
 use crate::io::Outbox;
-use villein_core::internal::Snapshot;
+use villein_core::snapshot::Snapshot;
 
 /// An agent between two inputs of its recording.
 #[derive(Debug)]

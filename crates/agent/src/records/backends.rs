@@ -19,7 +19,7 @@ use crate::model::mysql;
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct Backends {

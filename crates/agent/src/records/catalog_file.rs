@@ -16,11 +16,11 @@ use crate::model::records;
 use crate::model::service::Provider;
 use std::borrow::Cow;
 use std::sync::Arc;
-use villein_core::internal::catalog::List;
+use villein_core::catalog::List;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::response::Member;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// First bytes of the file. For each host, its name, its address, and the version and instances of its list follow in postcard.
 const MAGIC: &[u8] = b"villein catalog 1\n";

@@ -15,10 +15,9 @@ use crate::model::service::{Provider, SERVICES};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use villein_core::Node;
-use villein_core::internal::{MemberHead, holds_member_events};
-use villein_core::member::{Event, Member, MemberEventKind, Status, Tags, Versions, WireAddr};
+use villein_core::member::{Event, Member, MemberEventKind, MemberHead, Status, Tags, Versions, WireAddr};
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// First bytes of the file. The members follow in postcard.
 const MAGIC: &[u8] = b"villein members 1\n";
@@ -152,7 +151,7 @@ impl CatchUp {
 
     /// The events for the inherited members of which the node knows the truth by now.
     pub(crate) fn missed(&mut self, node: &Node) -> Vec<(Event, Audience)> {
-        if self.is_reading || holds_member_events(node) {
+        if self.is_reading || node.holds_member_events() {
             return Vec::new();
         }
         while let Some((name, _)) = self.unreported.pop_last() {
@@ -202,7 +201,7 @@ impl CatchUp {
     fn save(&mut self, events: &mut ServiceEvents, cx: &mut Cx<'_>) {
         let can_wait = events.unsaved.tags.is_empty() && !self.has_lost_changes();
         let is_blocked = events.unsaved.must_wait || !StateFile::Members.is_at_rest(cx);
-        if is_blocked || can_wait && holds_member_events(cx.node) {
+        if is_blocked || can_wait && cx.node.holds_member_events() {
             return;
         }
 
@@ -226,7 +225,7 @@ impl CatchUp {
 
     /// Writes the file before the process exits.
     fn close(&mut self, events: &ServiceEvents, cx: &mut Cx<'_>) {
-        if !holds_member_events(cx.node) {
+        if !cx.node.holds_member_events() {
             self.unreported.clear();
         }
 

@@ -4,9 +4,9 @@
 //! Invariant: a review changes only warnings, and runs no command.
 
 use super::Input;
+use crate::config::Sources;
 use crate::config::entry::file::Source;
 use crate::config::reload::Unapplied;
-use crate::config::setup::RawSources;
 use crate::cx::Cx;
 use crate::io::preflight::ReviewRequest;
 use crate::limits::{CONFIG_INVALID_GRACE, CONFIG_REVIEW, CONFIG_REVIEW_WARNED};
@@ -63,7 +63,7 @@ enum Schedule {
 }
 
 impl ConfigState {
-    pub(crate) fn new(sources: &RawSources) -> ConfigState {
+    pub(crate) fn new(sources: &Sources) -> ConfigState {
         // Private copies say nothing about the originals, and a descriptor such as `/dev/fd/63` can be read only once.
         let is_opaque = |path: &PathBuf| {
             path == Path::new(PRIVATE_COPIES)
@@ -198,7 +198,7 @@ mod tests {
     use villein_core::time::Duration;
 
     fn state(path: &str) -> ConfigState {
-        ConfigState::new(&RawSources { paths: vec![path.into()], is_binary: true, ..RawSources::default() })
+        ConfigState::new(&Sources { paths: vec![path.into()], is_binary: true, ..Sources::default() })
     }
 
     fn minute(number: u64) -> Instant {

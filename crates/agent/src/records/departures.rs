@@ -23,12 +23,11 @@ use crate::model::service::endpoint::is_id;
 use crate::model::service::retirement::Retirement;
 use crate::model::service::{ServiceName, is_name};
 use serde::{Deserialize, Serialize};
-use villein_core::internal::earliest;
 use villein_core::member::{Event, MemberEventKind};
 use villein_core::text::Text;
-use villein_core::time::{Duration, Instant};
+use villein_core::time::{Duration, Instant, earliest};
 use villein_core::wire::native;
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// First bytes of the file. A [`Saved`] follows in postcard, since 0.8 its [`LastHosts`], and since 0.9 its [`Retirements`] and
 /// the names of this host's services. Earlier releases ignore those parts.

@@ -13,10 +13,10 @@ use crate::model::outages::DepartureMemory;
 use crate::model::peer::{PeerMessage, trailer};
 use crate::model::presence::Presence;
 use crate::model::service::ServiceName;
-use villein_core::internal::MemberHead;
+use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug)]
 pub(super) struct LateDepartures {

@@ -3,15 +3,14 @@
 use super::Input;
 use super::config::ConfigState;
 use super::tls::TlsListeners;
-use crate::config::setup::RawSources;
+use crate::config::Sources;
 use crate::cx::Cx;
 use crate::limits::WRITABLE_RETRY;
 use crate::model::remedy;
 use crate::text::escape;
-use villein_core::internal::earliest;
 use villein_core::note::Level;
-use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_core::time::{Instant, earliest};
+use villein_sorted::SortedMap;
 
 pub(crate) const OLD_KEY: &str =
     "the configured encrypt_key is not the cluster's primary key, so a new host could not join with it";
@@ -33,7 +32,7 @@ pub(crate) struct LocalState {
 }
 
 impl LocalState {
-    pub(crate) fn new(sources: &RawSources) -> LocalState {
+    pub(crate) fn new(sources: &Sources) -> LocalState {
         LocalState { config: ConfigState::new(sources), ..LocalState::default() }
     }
 

@@ -15,13 +15,13 @@
 //! is left to `problems`, which reads it through the [`View`].
 
 pub(crate) mod backends;
-pub(crate) mod catalog_file;
-pub(crate) mod catch_up;
+pub mod catalog_file;
+pub mod catch_up;
 pub(crate) mod config;
-pub(crate) mod departures;
+pub mod departures;
 pub(crate) mod discovery;
 pub(crate) mod history;
-pub(crate) mod history_file;
+pub mod history_file;
 mod input;
 pub(crate) mod journal;
 mod late_departures;

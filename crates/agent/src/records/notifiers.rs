@@ -6,9 +6,9 @@ use crate::model::marker::Marker;
 use crate::model::presence::Presence;
 use crate::model::service::Provider;
 use crate::model::service::changes::Change;
-use villein_core::internal::MemberHead;
+use villein_core::member::MemberHead;
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedSet, StableSort};
+use villein_sorted::{SortedSet, StableSort};
 
 /// The hosts that have the same handlers as this one, whatever their status.
 #[derive(Debug, Default)]

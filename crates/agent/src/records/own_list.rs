@@ -8,8 +8,8 @@ use crate::cx::effect::ListPart;
 use crate::model::https;
 use crate::model::marker::Marker;
 use crate::model::service::ServiceName;
-use villein_core::internal::catalog::{Instance, List, Size};
-use villein_sorted::internal::SortedSet;
+use villein_core::catalog::{Instance, List, Size};
+use villein_sorted::SortedSet;
 
 #[derive(Debug, Default)]
 pub(crate) struct OwnList {

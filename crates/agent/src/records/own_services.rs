@@ -6,7 +6,7 @@
 use crate::cx::Cx;
 use crate::model::presence::Presence;
 use crate::model::service::ServiceName;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 type Names = SortedSet<ServiceName>;
 

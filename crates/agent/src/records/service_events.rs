@@ -12,7 +12,7 @@ use crate::model::service::changes::Change;
 use crate::model::service::{Instance, Provider, Services, State};
 use std::sync::Arc;
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 #[derive(Debug, Default)]
 pub(crate) struct ServiceEvents {

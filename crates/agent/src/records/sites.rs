@@ -21,7 +21,7 @@ use villein_core::member::Member;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(crate) struct Sites {

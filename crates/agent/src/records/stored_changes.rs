@@ -10,7 +10,6 @@ use crate::cx::effect::Effect;
 use crate::cx::faults::FailedFile;
 use crate::cx::request::{RequestId, Response};
 use crate::limits::CHANGE_STORED;
-use villein_core::internal::is_snapshot_behind;
 use villein_core::time::Instant;
 
 const NOT_STORED: &str =
@@ -69,7 +68,7 @@ impl StoredChanges {
         }
 
         // After a failure, the node waits before it writes again. Only a new change is worth an earlier attempt.
-        let may_succeed = self.attempted < self.changes || !is_snapshot_behind(cx.node);
+        let may_succeed = self.attempted < self.changes || !cx.node.is_snapshot_behind();
         if self.sync.is_none() && may_succeed {
             self.attempted = self.changes;
             self.sync = Some(OpenSync { changes: self.changes, has_failed: false });
@@ -93,7 +92,7 @@ impl StoredChanges {
             self.stored = changes;
             cx.faults.on_written(FailedFile::Snapshot);
             self.respond(|client| client.change <= changes, &Ok(()), cx);
-        } else if is_snapshot_behind(cx.node) {
+        } else if cx.node.is_snapshot_behind() {
             // Otherwise the node is already writing the file anew, which may succeed in time.
             self.respond(|client| client.change <= changes, &Err(NOT_STORED.to_owned()), cx);
         }

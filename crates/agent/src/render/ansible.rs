@@ -9,7 +9,7 @@ use crate::model::out_of_service;
 use crate::text::escape;
 use serde_json::{Map, Value, json as value};
 use villein_core::member::is_plain_name;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Beginnings of expressions, statements and comments in templates.
 const TEMPLATE: [&str; 3] = ["{{", "{%", "{#"];

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_rpc::instances::HttpsListener;
 use villein_rpc::response::Member;
-pub use villein_template::internal::{Lookup, Values};
-use villein_template::internal::{Names, Reads};
+pub use villein_template::{Lookup, Values};
+use villein_template::{Names, Reads};
 
 /// The sources of the variables `leaders` and `all_instances`.
 #[derive(Debug, Default)]
@@ -132,5 +132,5 @@ impl Extras {
 /// Whether a template reads values of the store.
 pub fn reads_values(template: &template::Template) -> bool {
     template.text.contains("kv")
-        && template.compile().is_ok_and(|compiled| villein_template::internal::reads_values(&compiled))
+        && template.compile().is_ok_and(|compiled| villein_template::reads_values(&compiled))
 }

@@ -2,7 +2,7 @@
 
 use super::template::Template;
 use std::path::{Path, PathBuf};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Templates by the paths of their generated files.
 #[derive(Clone, Debug, Default)]

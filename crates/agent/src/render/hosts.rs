@@ -11,7 +11,7 @@ use crate::text::{encoding, escape};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::ops::Range;
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// Lines around the block. A colon and a text for people may follow.
 const BEGIN: &str = "# BEGIN villein";

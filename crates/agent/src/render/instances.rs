@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_rpc::response::StatusFault;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// One instance of a service, as a listing shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,8 +13,8 @@ use crate::model::records::status;
 use crate::model::service::{Instance, ServiceName, Services, State};
 use villein_core::member::Status;
 use villein_rpc::response::Member;
-use villein_sorted::internal::{SortedMap, SortedSet};
-use villein_template::internal::Names;
+use villein_sorted::{SortedMap, SortedSet};
+use villein_template::Names;
 
 /// The instances to keep, of the file's own service and those with these names. They look as if they were in service.
 pub(crate) fn instances(
@@ -92,7 +92,7 @@ mod tests {
     use crate::model::tags::UNAVAILABLE_TAG;
     use crate::render::template::Template;
     use crate::render::tests::host;
-    use villein_core::internal::catalog::Lists;
+    use villein_core::catalog::Lists;
     use villein_rpc::request::MemberFilter;
 
     /// Each member is its status, the sign of its service `web`, and why it is out of service. All have a healthy `api`.

@@ -5,7 +5,7 @@
 //! Invariant: a part of a longer address, name or number never counts, such as `10.0.0.1:80` in `10.0.0.11:8080`.
 
 use std::net::{IpAddr, SocketAddr};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// What one text mentions.
 #[derive(Debug, Default)]

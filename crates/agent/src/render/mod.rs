@@ -4,22 +4,21 @@
 //! text: a format or a template gets only what it can hold. Invariant: equal members make equal bytes.
 
 mod ansible;
-pub(crate) mod duties;
-pub(crate) mod extras;
+pub mod duties;
+pub mod extras;
 pub(crate) mod given_templates;
 pub(crate) mod hosts;
-pub(crate) mod instances;
+pub mod instances;
 pub(crate) mod keep_last;
-pub(crate) mod members;
-pub(crate) mod mentions;
+pub mod members;
+pub mod mentions;
 pub(crate) mod prometheus;
 pub(crate) mod record;
-pub(crate) mod revision;
-pub(crate) mod selector;
-pub(crate) mod template;
-pub(crate) mod voters;
+pub mod revision;
+pub mod selector;
+pub mod template;
+pub mod voters;
 
-use self::selector::Chosen;
 use self::template::Template;
 use crate::model::host::Host;
 use villein_rpc::response::Member;
@@ -108,7 +107,7 @@ pub(crate) mod tests {
     use super::{Form, Host};
     use crate::model::service::Services;
     use std::net::IpAddr;
-    use villein_core::internal::catalog::Lists;
+    use villein_core::catalog::Lists;
     use villein_rpc::response::Member;
 
     /// Chooses by the tags of the members alone.

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use std::net::SocketAddr;
 use villein_core::text::Text;
 use villein_rpc::instances::HttpsListener;
-use villein_sorted::internal::{SortedSet, StableSort};
+use villein_sorted::{SortedSet, StableSort};
 
 /// Labels that Prometheus or this file gives a meaning of its own. A tag with such a name gets `tag_` before it, so that
 /// no member can pretend to be another target, and no tag hides a label that an alert selects by.

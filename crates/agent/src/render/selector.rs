@@ -11,8 +11,8 @@ use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Member;
-use villein_sorted::internal::SortedSet;
-use villein_template::internal::Names;
+use villein_sorted::SortedSet;
+use villein_template::Names;
 
 /// Expressions that choose members, and the service that these must have.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! The voters and the store as JSON, the same from `villein voters -format=json` and `GET /v1/voters`.
 
 use serde_json::{Value, json};
-use villein_core::internal::store::kv::limits;
+use villein_core::store::kv::limits;
 use villein_rpc::Text;
 use villein_rpc::voters::{VoterInfo, Voters};
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: output that this file does not understand never means that a container is up to date.
 
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Precedes the text of a warning, unless Compose writes to a terminal.
 const WARNING: &str = "level=warning msg=";

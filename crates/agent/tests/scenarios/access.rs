@@ -1,15 +1,11 @@
 //! Who may do what over RPC and the Consul API: each kind of client with each kind of request.
 
-use crate::lab::Configure;
 use crate::lab::cluster::Cluster;
 use crate::lab::consul::Client;
-use crate::lab::{self, Lab, config};
+use crate::lab::{self, Configure, Lab, config};
 use serde_json::{Value, json};
-use villein_agent::config::Settings;
-use villein_agent::config::{Changes, File};
-use villein_agent::internal::config::values;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Caller, Conn, ConnEvent};
+use villein_agent::config::{Changes, File, Settings, values};
+use villein_agent::io::{Caller, Conn, ConnEvent, Input};
 use villein_core::time::Duration;
 use villein_rpc::framing::Limits;
 use villein_rpc::request::{self, Request};

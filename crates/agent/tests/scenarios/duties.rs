@@ -2,15 +2,12 @@
 
 use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::File;
-use villein_agent::config::ServiceManager;
-use villein_agent::config::Settings;
-use villein_agent::internal::config::raw::RawDuty;
-use villein_agent::internal::io::Input;
+use villein_agent::config::raw::RawDuty;
+use villein_agent::config::{File, ServiceManager, Settings};
 use villein_agent::io::{
-    ChildId, ChildStatus, Conn, ConnEvent, Kill, Printed, Service, ServiceState, Signal,
+    ChildId, ChildStatus, Conn, ConnEvent, Input, Kill, Printed, Service, ServiceState, Signal,
 };
-use villein_core::internal::Snapshot;
+use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::request::{Ability, Drain, Ended, Lock, LockState, Resume, Stop};
@@ -315,9 +312,10 @@ fn a_killed_guard_is_replaced_at_once_also_on_a_drained_host() {
         cluster.give(0, Input::ProgramEnded { id, status, output, errors: output });
         cluster.pass(Duration::from_millis(1));
         let (next, program) = cluster.hosts[0].programs.pop().expect("another guard runs");
-        let order = program.env.iter().find_map(|(_, value)| {
-            villein_agent::internal::features::duties::guard::GuardSpec::decode(value)
-        });
+        let order = program
+            .env
+            .iter()
+            .find_map(|(_, value)| villein_agent::features::duties::guard::GuardSpec::decode(value));
         assert_eq!(order.map(|order| order.only_clears), Some(is_drained));
         id = next;
     }
@@ -335,9 +333,7 @@ fn a_duty_keeps_its_guard_over_an_agent_restart() {
     config.process_env.run_files = FOLDER.into();
     let mut cluster = Cluster::new([]);
     let at = cluster.add(config, Snapshot::default());
-    let file = villein_agent::internal::features::duties::supervisor::guard_file(FOLDER, b"vip")
-        .display()
-        .to_string();
+    let file = villein_agent::features::duties::supervisor::guard_file(FOLDER, b"vip").display().to_string();
     cluster.hosts[at].files.insert(file.clone(), "a guard".into());
     cluster.hosts[at].locked.insert(file);
     cluster.begin(at);

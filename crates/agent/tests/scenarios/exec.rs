@@ -2,13 +2,11 @@
 
 use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::File;
-use villein_agent::config::Settings;
-use villein_agent::internal::config::values::exec;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Caller, ChildId, ChildStatus, Conn, ConnEvent, Kill, Printed, Signal};
+use villein_agent::config::values::exec;
+use villein_agent::config::{File, Settings};
+use villein_agent::io::{Caller, ChildId, ChildStatus, Conn, ConnEvent, Input, Kill, Printed, Signal};
 use villein_core::crypto::{Key, Keyring};
-use villein_core::internal::Snapshot;
+use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::request::{Auth, Exec, Stop};

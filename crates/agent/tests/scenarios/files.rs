@@ -3,19 +3,15 @@
 
 use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::File;
-use villein_agent::config::Settings;
-use villein_agent::internal::config::raw::RawCheck;
-use villein_agent::internal::config::raw::RawFile;
-use villein_agent::internal::config::raw::RawService;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{ProcessEnv, Signal};
+use villein_agent::config::raw::{RawCheck, RawFile, RawService};
+use villein_agent::config::{File, Settings};
+use villein_agent::io::{Input, ProcessEnv, Signal};
 use villein_agent::limits::FILE_ROUNDS;
-use villein_core::internal::Snapshot;
+use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::request::{Drain, Heed, TagChange};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -480,7 +476,7 @@ fn after_a_boot_checks_must_succeed_and_after_a_restart_their_last_results_count
         cluster.env.failing = [refused.to_owned()].into();
         let at = cluster.add(config.clone(), Snapshot::parse(snapshot.as_bytes(), false));
         let surroundings = ProcessEnv { boot: boot.to_owned(), ..ProcessEnv::default() };
-        cluster.give(at, Input::Surroundings(surroundings));
+        cluster.give(at, Input::ProcessEnv(surroundings));
         let first = out_of(&cluster, at);
         cluster.give(at, Input::Started);
         cluster.pass(SECOND);

@@ -1,9 +1,8 @@
 //! The bounds on the lease time for `hold-address` (`leases.md 5`), with the times of the shipped files and of real leases.
 
-use villein_agent::internal::config::decoder::Problem;
-use villein_agent::internal::config::decoder::decode;
-use villein_agent::internal::config::lint::lint;
-use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::config::File;
+use villein_agent::config::decoder::{Problem, decode};
+use villein_agent::config::lint::lint;
 use villein_core::lease::{Action, Event, Input, Leases, Past, Terms, Want};
 use villein_core::time::{Duration, Instant};
 
@@ -16,7 +15,7 @@ fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
-fn settings(text: &str) -> RawConfig {
+fn settings(text: &str) -> File {
     decode(text.as_bytes()).expect("it is valid").file
 }
 
@@ -69,7 +68,7 @@ fn expires_in_time(duty: &str, lease_time: Duration) -> bool {
 }
 
 fn remedies(duty: &str, lease_time: Duration) -> Vec<String> {
-    let file = RawConfig { lease_time_ns: Some(lease_time.as_nanos() as i64), ..settings(duty) };
+    let file = File { lease_time_ns: Some(lease_time.as_nanos() as i64), ..settings(duty) };
     lint(&file).into_iter().map(|warning| Problem::from(warning).remedy).collect()
 }
 

@@ -1,8 +1,7 @@
 //! Event handlers, from the event to the log line and the answer.
 
 use crate::lab::{self, Lab, config, handlers};
-use villein_agent::internal::io::Input;
-use villein_agent::io::{CHILD_OUTPUT, ChildStatus, Kill, Signal};
+use villein_agent::io::{CHILD_OUTPUT, ChildStatus, Input, Kill, Signal};
 use villein_agent::limits::{HANDLER_GRACE, HANDLER_QUEUE, HELD_ANSWERS};
 use villein_core::note::Level;
 use villein_core::time::Duration;

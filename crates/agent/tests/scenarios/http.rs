@@ -3,9 +3,8 @@
 use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
 use villein_agent::config::Settings;
-use villein_agent::internal::config::entry::handler::Handler;
-use villein_agent::internal::io::Input;
-use villein_agent::io::Signal;
+use villein_agent::config::entry::handler::Handler;
+use villein_agent::io::{Input, Signal};
 use villein_core::time::Duration;
 use villein_rpc::request::{Lock, Why};
 use villein_rpc::response::{Account, FromReply};
@@ -329,7 +328,7 @@ fn prometheus_keeps_its_targets_while_the_cluster_is_not_reached() {
     cluster.pass(SECOND * 3);
     cluster.browse(0, 1, NEAR, &get("/v1/targets?port=9100"));
     assert!(cluster.page(0, 1).starts_with("HTTP/1.1 503"));
-    let beta = cluster.start(config_of("beta", 2), villein_core::internal::Snapshot::default());
+    let beta = cluster.start(config_of("beta", 2), villein_core::snapshot::Snapshot::default());
     cluster.join(beta, 0);
     cluster.pass(SECOND * 5);
     cluster.browse_on(0, 1, &get("/v1/targets?port=9100"));

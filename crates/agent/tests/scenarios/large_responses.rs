@@ -3,8 +3,7 @@
 use crate::lab::cluster::Cluster;
 use crate::lab::consul::{Client, unchunk};
 use serde_json::{Value, json};
-use villein_agent::internal::io::{Action, Input};
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Outbox};
+use villein_agent::io::{Action, Conn, ConnEvent, ConnOp, Input, Outbox};
 use villein_core::time::Duration;
 use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::instances::{Instances, InstancesOf};

@@ -3,8 +3,7 @@
 use crate::dns::ask;
 use crate::lab::cluster::Cluster;
 use serde_json::json;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Caller, ChildStatus, ConfigFile, Conn, ConnEvent, Printed, Signal};
+use villein_agent::io::{Caller, ChildStatus, ConfigFile, Conn, ConnEvent, Input, Printed, Signal};
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::duties::{DismissMoves, GuardReport, MoveDuty, Moved};
@@ -353,7 +352,7 @@ fn impossible_move_is_refused_with_the_reason() {
     request(&mut cluster, 0, vip());
     cluster.request(1, OPERATOR, 1, &Request::Drain(Drain { off: false, seconds: 0 }));
     let old =
-        cluster.start(crate::lab::cluster::config_of("old", 9), villein_core::internal::Snapshot::default());
+        cluster.start(crate::lab::cluster::config_of("old", 9), villein_core::snapshot::Snapshot::default());
     cluster.join(old, 2);
     for (name, to, why) in [
         ("vpi", "", "no duty is named 'vpi'"),

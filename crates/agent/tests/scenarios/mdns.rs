@@ -2,13 +2,11 @@
 
 use crate::lab::{Lab, config};
 use villein_agent::Agent;
-use villein_agent::config::Settings;
-use villein_agent::config::{Discover, Family};
-use villein_agent::internal::config::setup::Setup;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Clock, Outbox, Socket};
-use villein_core::internal::Snapshot;
+use villein_agent::config::setup::Setup;
+use villein_agent::config::{Discover, Family, Settings};
+use villein_agent::io::{Clock, Input, Outbox, Socket};
 use villein_core::mdns::Via;
+use villein_core::snapshot::Snapshot;
 use villein_core::time::{Duration, Instant};
 
 fn discovering() -> Settings {

@@ -1,12 +1,10 @@
 //! Clients that read slowly, send invalid input, are many, or have disconnected.
 
-use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use crate::lab::{self, Lab, config, contains, handlers};
+use crate::lab::{self, Configure, Lab, config, contains, handlers};
 use proptest::prelude::*;
 use villein_agent::config::Settings;
-use villein_agent::internal::io::{Action, Input};
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Outbox, Signal, StreamId};
+use villein_agent::io::{Action, Conn, ConnEvent, ConnOp, Input, Outbox, Signal, StreamId};
 use villein_agent::limits::{
     BURST_LINES, JOIN_LOOKUPS, JOINS, LOG_BACKLOG, LOG_LINES, RPC_BACKLOG_BYTES, RPC_BACKLOG_RECORDS,
     RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_INPUT_BYTES, RPC_QUERIES, RPC_QUERY_TIMEOUT, RPC_STREAMS,

@@ -3,18 +3,16 @@
 //! Every recording has a row. Some recordings cannot be compared, because their answers differ in each run or because
 //! this agent differs on purpose. Their rows name the tests that check the behaviour instead.
 
-use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use crate::lab::contains;
+use crate::lab::{Configure, contains};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use villein_agent::config::Settings;
-use villein_agent::internal::config::entry::handler::Handler;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Conn, ConnEvent};
+use villein_agent::config::entry::handler::Handler;
+use villein_agent::io::{Conn, ConnEvent, Input};
 use villein_core::crypto::{Key as CoreKey, Keyring};
-use villein_core::internal::Snapshot;
+use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_rpc::Objects;
 use villein_rpc::framing::Limits;

@@ -3,8 +3,7 @@
 
 use crate::lab::cluster::{Cluster, config_of};
 use std::net::SocketAddr;
-use villein_agent::internal::io::{Action, Input};
-use villein_agent::io::{Clock, Outbox, Socket};
+use villein_agent::io::{Action, Clock, Input, Outbox, Socket};
 use villein_core::note::Level;
 use villein_core::time::Duration;
 

@@ -4,8 +4,7 @@ use crate::lab::cluster::Cluster;
 use crate::lab::consul::Client;
 use serde_json::{Value, json};
 use simple_dns::RCODE;
-use villein_agent::internal::io::Input;
-use villein_agent::io::Signal;
+use villein_agent::io::{Input, Signal};
 use villein_core::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -1,16 +1,11 @@
 //! Services in a simulated cluster: checks, drains, restarts, room in the tags, and all who use them.
 
-use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use crate::lab::{contains, handlers};
-use villein_agent::config::File;
-use villein_agent::config::Settings;
-use villein_agent::internal::agent::lists;
-use villein_agent::internal::config::raw::RawFile;
-use villein_agent::internal::config::raw::RawService;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{ConfigFile, ProcessEnv};
-use villein_core::internal::Snapshot;
+use crate::lab::{Configure, contains, handlers};
+use villein_agent::config::raw::{RawFile, RawService};
+use villein_agent::config::{File, Settings};
+use villein_agent::io::{ConfigFile, Input, ProcessEnv};
+use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::request::{Drain, DrainService, Heed, TagChange};
@@ -81,7 +76,7 @@ fn start(cluster: &mut Cluster, config: Settings, restored: Snapshot, boot: &str
 fn settle(cluster: &mut Cluster, config: Settings, restored: Snapshot, boot: &str) -> usize {
     let at = cluster.add(config, restored);
     cluster.hosts[at].ports = [(80, OK), (5432, "0.0.0.0\n")].into();
-    cluster.give(at, Input::Surroundings(ProcessEnv { boot: boot.to_owned(), ..ProcessEnv::default() }));
+    cluster.give(at, Input::ProcessEnv(ProcessEnv { boot: boot.to_owned(), ..ProcessEnv::default() }));
     at
 }
 
@@ -287,7 +282,7 @@ fn services_that_fill_the_tags_leave_room_for_a_drain() {
     let mut cluster = Cluster::default();
     start(&mut cluster, config, Snapshot::default(), "first");
     let offered = tag(&cluster, 0).split(';').count();
-    let in_catalog = lists(&cluster.hosts[0].agent).get(b"s1").map_or(0, |list| list.instances().len());
+    let in_catalog = cluster.hosts[0].agent.lists().get(b"s1").map_or(0, |list| list.instances().len());
     assert!(offered > 30 && in_catalog == 62 - offered, "{offered} in the tag, {in_catalog} in the catalog");
     assert!(!cluster.hosts[0].printed.contains("services not advertised"));
     let tags =

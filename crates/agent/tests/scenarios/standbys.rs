@@ -7,8 +7,9 @@ mod shared_checks;
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, kill, seconds};
 use serde_json::{Value, json};
-use villein_agent::internal::io::Input;
-use villein_agent::io::{ChildStatus, ConfigFile, Conn, ConnEvent, Printed, ProcessEnv, Service, Signal};
+use villein_agent::io::{
+    ChildStatus, ConfigFile, Conn, ConnEvent, Input, Printed, ProcessEnv, Service, Signal,
+};
 use villein_rpc::Request;
 use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Drain, ForceLeave, Lock, StatusOf, Stop};
@@ -75,7 +76,7 @@ impl Site {
         let at = cluster.add_configured(host, &config, self.agents[usize::from(host)]);
         self.agents[usize::from(host)] = Some(at);
         let service = Some(Service { unit: "villein.service".to_owned(), is_of_user: false });
-        cluster.give(at, Input::Surroundings(ProcessEnv { service, ..ProcessEnv::default() }));
+        cluster.give(at, Input::ProcessEnv(ProcessEnv { service, ..ProcessEnv::default() }));
         cluster.begin(at);
         cluster.join(at, 0);
         cluster.client(at, CLIENT);

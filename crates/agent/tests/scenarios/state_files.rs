@@ -3,9 +3,8 @@
 use crate::lab::cluster::Cluster;
 use crate::voters::{kill, seconds};
 use serde_json::json;
-use villein_agent::internal::io::Input;
-use villein_agent::internal::records::{catalog_file, catch_up};
-use villein_agent::io::Signal;
+use villein_agent::io::{Input, Signal};
+use villein_agent::records::{catalog_file, catch_up};
 use villein_core::member::Status;
 use villein_core::text::Text;
 

@@ -4,7 +4,7 @@ use crate::kv::{ask, load_balancer, put};
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, initialized, kill, problems, seconds};
 use serde_json::{Value, json};
-use villein_agent::internal::ops::status::json;
+use villein_agent::ops::status::json;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
 use villein_rpc::request::StatusOf;

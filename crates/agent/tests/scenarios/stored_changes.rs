@@ -4,7 +4,7 @@ use crate::lab::cluster::Cluster;
 use crate::lab::consul::Client;
 use crate::voters::{CLIENT, ask_on, assert_has, problems, seconds};
 use serde_json::json;
-use villein_agent::internal::io::Input;
+use villein_agent::io::Input;
 use villein_rpc::Request;
 use villein_rpc::drain::AwaitDrain;
 use villein_rpc::request::Drain;

@@ -3,8 +3,7 @@
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, assert_has, cluster, codes, findings, kill, problems, seconds, start};
 use serde_json::{Value, json};
-use villein_agent::internal::io::Input;
-use villein_agent::io::ConfigFile;
+use villein_agent::io::{ConfigFile, Input};
 use villein_rpc::Request;
 use villein_rpc::instances::Dismiss;
 

@@ -2,8 +2,7 @@
 
 use crate::lab::cluster::Cluster;
 use serde_json::{Value, json};
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Caller, Conn, Signal};
+use villein_agent::io::{Caller, Conn, Input, Signal};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::Request;

@@ -1,8 +1,8 @@
 //! The catalog's messages (catalog.md 3). They are released, so the emulated members work with every agent.
 
 use serde::{Deserialize, Serialize};
-use villein_agent::internal::agent::CATALOG_MARK;
-use villein_core::internal::catalog::Instance;
+use villein_agent::agent::catalog::CATALOG_MARK;
+use villein_core::catalog::Instance;
 use villein_core::text::Text;
 use villein_core::wire::native;
 use xxhash_rust::xxh64::xxh64;

@@ -3,7 +3,7 @@
 use super::PORT;
 use super::catalog::{Datagram, Edit, Stamp};
 use std::net::IpAddr;
-use villein_core::internal::catalog::{Definition, Instance};
+use villein_core::catalog::{Definition, Instance};
 use villein_core::member::Tags;
 use villein_core::wire::Dialect;
 use villein_core::wire::message::{Alive, PushNode};

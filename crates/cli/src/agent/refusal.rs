@@ -8,12 +8,12 @@ use crate::args::ValidateArgs;
 use crate::commands::validate;
 use crate::flags::AgentArgs;
 use villein_agent::EXIT_MISCONFIGURED;
-use villein_agent::internal::config::diagnostic::Severity;
-use villein_agent::internal::config::merge::merge;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_host::internal::fs::files;
-use villein_host::internal::os::notify;
-use villein_host::internal::preflight::diagnose;
+use villein_agent::config::File;
+use villein_agent::config::diagnostic::Severity;
+use villein_agent::config::merge::merge;
+use villein_host::fs::files;
+use villein_host::os::notify;
+use villein_host::preflight::validate::diagnose;
 
 /// Reports to the service manager, if there is one, why the agent did not start. Returns the exit status.
 pub(super) fn status(args: &AgentArgs, message: &str) -> u8 {
@@ -47,7 +47,7 @@ fn is_lasting(args: &AgentArgs) -> bool {
 }
 
 /// Whether `keyring_file` does not exist, and neither `encrypt_key` nor a join token has a key from which to create it.
-fn lacks_key(file: &RawConfig) -> bool {
+fn lacks_key(file: &File) -> bool {
     let is_missing =
         file.keyring_file.as_ref().is_some_and(|path| path.try_exists().is_ok_and(|exists| !exists));
     is_missing

@@ -1,12 +1,12 @@
 //! Fetches the members together with the instances that their tags do not carry.
 
-use villein_agent::internal::client::instances;
-use villein_agent::internal::model::service::Services;
+use villein_agent::client::instances;
+use villein_agent::model::service::Services;
 use villein_rpc::instances::{HttpsListener, Instances, InstancesOf, Leader};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Listing, Member, Stats};
 use villein_rpc::{Client, Request, RpcError, Text};
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// All that an agent knows of services.
 pub(super) struct Catalog {

@@ -10,7 +10,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use villein_agent::internal::model::problem;
+use villein_agent::model::problem;
 use villein_rpc::{Client, RpcError, Text};
 
 use super::catalog::Catalog;

@@ -6,12 +6,11 @@
 use serde_json::{Value, json};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
-use villein_agent::internal::config::listing::list_files;
-use villein_agent::internal::config::merge::merge;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::values;
-use villein_agent::internal::text::escape;
-use villein_host::internal::fs::files::{ConfigRead, read_config};
+use villein_agent::config::listing::list_files;
+use villein_agent::config::merge::merge;
+use villein_agent::config::{File, values};
+use villein_agent::text::escape;
+use villein_host::fs::files::{ConfigRead, read_config};
 use villein_rpc::config::{ConfigValue, Configuration};
 use villein_rpc::response::refusal::UNSUPPORTED_COMMAND;
 use villein_rpc::{Client, ConnectError, Request, RpcError};
@@ -84,7 +83,7 @@ fn ask(client: &mut Client) -> Result<Configuration, Failure> {
 
 fn read(paths: &[PathBuf]) -> Result<Configuration, Failure> {
     let ConfigRead { files, passed_over } = read_config(paths).map_err(String::into_bytes)?;
-    let merged = merge(&files, &RawConfig::default()).map_err(String::into_bytes)?;
+    let merged = merge(&files, &File::default()).map_err(String::into_bytes)?;
 
     for line in passed_over {
         warn(&escape::line(line.as_bytes()));

@@ -4,11 +4,11 @@
 mod security;
 
 use std::io::Write;
-use villein_agent::internal::model::problem::CLUSTER_PREFIX;
+use villein_agent::model::problem::CLUSTER_PREFIX;
 
 use serde::Serialize;
-use villein_agent::internal::ops::status::severity_name;
-use villein_agent::internal::text::escape;
+use villein_agent::ops::status::severity_name;
+use villein_agent::text::escape;
 use villein_rpc::response::Finding;
 use villein_rpc::{Client, RpcError, Text};
 

@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::time::Duration;
 
-use villein_agent::internal::client::drain::AddressLoss;
-use villein_agent::internal::render;
-use villein_agent::internal::text::escape;
+use villein_agent::client::drain::AddressLoss;
+use villein_agent::render;
+use villein_agent::text::escape;
 use villein_core::gotext::duration;
 use villein_rpc::duties::{DismissMoves, MoveDuty, Moved};
 use villein_rpc::response::{Duties, Duty, VoterState};

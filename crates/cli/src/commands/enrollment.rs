@@ -10,13 +10,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_agent::internal::model::join_token::JoinToken;
-use villein_agent::internal::text::escape;
-use villein_agent::internal::text::secrets::hide_key_as_path;
-use villein_host::internal::fs::path::open_input;
-use villein_host::internal::os_words;
+use villein_agent::model::join_token::JoinToken;
+use villein_agent::text::escape;
+use villein_agent::text::secrets::hide_key_as_path;
+use villein_host::fs::path::open_input;
 use villein_rpc::enrollment::Token;
 use villein_rpc::request::{Join, Key, MemberFilter};
+use villein_rpc::system::os_words;
 use villein_rpc::{Client, Request, RpcError, Text};
 
 /// Longest wait for the next agent, which may itself wait for the network or for a replica.

@@ -17,17 +17,16 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use signal_hook::consts::SIGINT;
-use villein_agent::internal::client::exec::Dispatcher;
-use villein_agent::internal::client::exec::natural_order;
-use villein_agent::internal::config::lint::command::quoted;
-use villein_agent::internal::config::lint::name;
-use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::text::escape;
+use villein_agent::client::exec::{Dispatcher, natural_order};
+use villein_agent::config::lint::command::quoted;
+use villein_agent::config::lint::name;
+use villein_agent::model::problem::listed;
+use villein_agent::text::escape;
 use villein_core::time::Instant;
 use villein_rpc::request::{Exec, MemberFilter};
 use villein_rpc::response::{Listing, Member};
 use villein_rpc::{Client, RpcError, Text};
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 use self::driver::Driver;
 use self::results::Printer;
@@ -157,7 +156,7 @@ fn standard_input() -> Result<Vec<u8>, Failure> {
 
 /// Name of the user, for the logs of the other hosts.
 fn user() -> Text {
-    let user = villein_host::internal::os::machine::user_name();
+    let user = villein_host::os::machine::user_name();
     match std::env::var("SUDO_USER") {
         Ok(behind) if !behind.is_empty() && behind != user => format!("{user} ({behind} with sudo)").into(),
         _ => user.into(),

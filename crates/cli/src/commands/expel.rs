@@ -6,8 +6,8 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::text::escape;
+use villein_agent::model::problem::listed;
+use villein_agent::text::escape;
 use villein_rpc::expel::{Expel, Expelled};
 use villein_rpc::{Client, Request, Text};
 

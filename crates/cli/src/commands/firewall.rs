@@ -6,7 +6,7 @@
 use super::{connect_quietly, warn};
 use crate::args::RpcArgs;
 use std::net::{IpAddr, SocketAddr};
-use villein_agent::internal::text::escape;
+use villein_agent::text::escape;
 use villein_rpc::response::{Finding, Member};
 use villein_rpc::{AgentKind, Text};
 

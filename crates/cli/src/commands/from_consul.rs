@@ -5,13 +5,13 @@ use std::fs;
 use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
-use villein_agent::internal::api::{Translation, translate};
+use villein_agent::api::consul::translate::{Translation, translate};
 use villein_agent::io::ConfigFile;
-use villein_host::internal::fs::path::open_input;
-use villein_host::internal::net::aliases;
+use villein_host::fs::path::open_input;
 use villein_host::limits::CONFIG_BYTES;
+use villein_host::net::aliases;
 use villein_rpc::system::os_words;
 
 use super::{Failure, Outcome, warn};

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use villein_agent::internal::config::lint::address::{self, Purpose};
-use villein_agent::internal::model::join_token::JoinToken;
-use villein_agent::internal::text::escape;
+use villein_agent::config::lint::address::{self, Purpose};
+use villein_agent::model::join_token::JoinToken;
+use villein_agent::text::escape;
 use villein_core::wire::serf::StreamRefusal;
 use villein_rpc::request::{Join, MemberFilter};
 use villein_rpc::{RpcError, Text};

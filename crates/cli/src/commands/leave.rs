@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use villein_agent::internal::text::escape;
+use villein_agent::text::escape;
 use villein_rpc::voters::intent;
 
 use super::{Outcome, connect_as_serf, failed, margin, warn};

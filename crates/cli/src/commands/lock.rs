@@ -33,7 +33,7 @@ use nix::unistd::Pid;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::{FdFlags, fcntl_setfd};
-use villein_agent::internal::features::duties::guard::{GUARD, GuardSpec, Nanos, ORDER};
+use villein_agent::features::duties::guard::{GUARD, GuardSpec, Nanos, ORDER};
 use villein_core::limits::LEASE_ENDS_IN;
 use villein_rpc::Text;
 

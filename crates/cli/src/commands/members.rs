@@ -4,10 +4,10 @@ mod screen;
 mod watch;
 
 use std::io::Write;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
-use villein_agent::internal::render::members;
-use villein_agent::internal::text::suggest::nearest;
+use villein_agent::render::members;
+use villein_agent::text::suggest::nearest;
 use villein_core::character::{remedy, trimmed};
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
@@ -23,7 +23,7 @@ use super::{
 use crate::args::MembersArgs;
 use crate::output;
 use crate::terminal::Terminal;
-use villein_agent::internal::text::escape;
+use villein_agent::text::escape;
 
 /// Warning when the agent has lost the other members.
 const CUT_OFF: &str =

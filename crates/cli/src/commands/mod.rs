@@ -8,9 +8,9 @@ use std::borrow::Cow;
 use std::io::{self, IsTerminal as _, Write as _};
 
 use villein_agent::config::RPC_ADDR;
-use villein_agent::internal::config::lint::address::{self, Purpose};
-use villein_agent::internal::model::join_token::JoinToken;
-use villein_agent::internal::text::escape;
+use villein_agent::config::lint::address::{self, Purpose};
+use villein_agent::model::join_token::JoinToken;
+use villein_agent::text::escape;
 use villein_core::character;
 use villein_core::gotext::quote;
 use villein_core::text::Secret;

@@ -12,9 +12,9 @@ use super::{Failure, Outcome, connect_as_serf, failed, print_line};
 use crate::args::MonitorArgs;
 use crate::interrupt::end_on_interrupt;
 use crate::terminal::{Colour, Terminal};
-use villein_agent::internal::text::escape;
+use villein_agent::text::escape;
 use villein_core::gotext::quote;
-use villein_host::internal::handler_colours;
+use villein_host::driver::console::handler_colours;
 
 const ENDED: &str =
     "\nRemote side ended the monitor! This usually means that the\nremote side has exited or crashed.";

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use serde::{Serialize, Serializer};
-use villein_agent::internal::text::escape;
-use villein_agent::internal::text::gojson::{self, Lossy};
+use villein_agent::text::escape;
+use villein_agent::text::gojson::{self, Lossy};
 use villein_core::expression::{Allowance, Extent, Refusal};
 use villein_core::gotext::quote;
 use villein_core::limits::QUERY_EXPRESSIONS_TEXT;

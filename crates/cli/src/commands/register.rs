@@ -2,9 +2,9 @@
 
 use std::io::Write;
 
-use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::model::remedy::argument;
-use villein_agent::internal::text::escape;
+use villein_agent::model::problem::listed;
+use villein_agent::model::remedy::argument;
+use villein_agent::text::escape;
 use villein_rpc::instances::{Deregister, Register, RegisterCheck};
 use villein_rpc::response::TextMap;
 use villein_rpc::{Request, Text};

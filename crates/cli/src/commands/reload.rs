@@ -12,13 +12,13 @@ mod text;
 use std::io::Write;
 use std::path::Path;
 
-use villein_agent::internal::text::escape;
-use villein_host::internal::fs::private_copies::StagedCopies;
-use villein_host::internal::os_words;
+use villein_agent::text::escape;
+use villein_host::fs::private_copies::StagedCopies;
 use villein_rpc::reload::{
     CALLER_VARIABLE, CONFIG_INVALID, NEEDS_STAGING, PRIVATE_COPIES, Reload, ReloadReport, STAGED, call,
 };
 use villein_rpc::response::refusal::UNSUPPORTED_COMMAND;
+use villein_rpc::system::os_words;
 use villein_rpc::{Client, RpcError};
 
 use self::progress::{Tracker, UNCHANGED};

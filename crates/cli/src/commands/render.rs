@@ -8,21 +8,21 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Seek, Write};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
-use villein_host::internal::fs::file_ops;
+use villein_host::fs::file_ops;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use villein_agent::internal::config::entry::file::{self, ANY, MODE, PRIVATE_MODE, Plan};
-use villein_agent::internal::cx::child::timeout::failure;
-use villein_agent::internal::features::files::round::{Answer, Change, Round, Step};
-use villein_agent::internal::model::host::Host;
-use villein_agent::internal::render::extras::{Extras, Lookup, Values, reads_values};
-use villein_agent::internal::render::selector::{Choice, choose, omit_expelled};
-use villein_agent::internal::render::template::Template;
-use villein_agent::internal::render::{Form, OWN_PORT};
-use villein_agent::internal::text::escape;
+use villein_agent::config::entry::file::{self, ANY, MODE, PRIVATE_MODE, Plan};
+use villein_agent::cx::child::timeout::failure;
+use villein_agent::features::files::round::{Answer, Change, Round, Step};
 use villein_agent::io::ChildStatus;
-use villein_host::internal::fs::files;
+use villein_agent::model::host::Host;
+use villein_agent::render::extras::{Extras, Lookup, Values, reads_values};
+use villein_agent::render::selector::{Choice, choose, omit_expelled};
+use villein_agent::render::template::Template;
+use villein_agent::render::{Form, OWN_PORT};
+use villein_agent::text::escape;
+use villein_host::fs::files;
 use villein_rpc::kv::{KvReply, KvRequest};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Member, incomplete};
@@ -243,7 +243,7 @@ fn run_shell(line: &[u8], has_values: bool) -> Result<(), String> {
             Some(signal) => ChildStatus::Signaled(signal),
             None => ChildStatus::Exited(status.code().unwrap_or(-1)),
         },
-        Err(error) => ChildStatus::NotStarted(villein_host::internal::os_words(&error)),
+        Err(error) => ChildStatus::NotStarted(villein_rpc::system::os_words(&error)),
     };
     failure(&status).map_or(Ok(()), Err)
 }

@@ -11,18 +11,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use villein_agent::Heard;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::values;
-use villein_agent::internal::io::Input;
-use villein_agent::internal::text::time::time_text;
-use villein_agent::io::{Clock, Socket};
+use villein_agent::config::{File, values};
+use villein_agent::io::{Clock, Input, Socket};
 use villein_agent::recording::{Build, End, Ending, Entry, MAGIC, Reader, SIGNATURE};
 use villein_agent::replay::{Replay, Stop};
+use villein_agent::text::time::time_text;
 use villein_core::gotext::duration;
 use villein_core::note::Level;
-use villein_host::internal::fs::path::{Dir, open_input};
-use villein_host::internal::fs::recorder;
-use villein_host::internal::os_words;
+use villein_host::fs::path::{Dir, open_input};
+use villein_host::fs::recorder;
+use villein_rpc::system::os_words;
 
 use super::{Failure, Outcome, members, monitor, print_line};
 use crate::args::ReplayArgs;
@@ -40,7 +38,7 @@ pub(crate) fn run(args: &ReplayArgs, out: &mut impl Write) -> Outcome {
     if let Some(folder) = &args.extract {
         return extract(reader, folder, out);
     }
-    let level = values::log_level(&RawConfig { log_level: args.log_level.clone(), ..RawConfig::default() });
+    let level = values::log_level(&File { log_level: args.log_level.clone(), ..File::default() });
     let level = level.map_err(String::into_bytes)?;
     let (recorded_by, start) = (header.build.clone(), header.clock);
     let mut replay = Replay::new(header, reader.clone())

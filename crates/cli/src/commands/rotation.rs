@@ -12,10 +12,10 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
-use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::text::escape;
+use villein_agent::model::problem::listed;
+use villein_agent::text::escape;
 use villein_core::crypto::{Key, RANDOM, newest};
 use villein_rpc::client::KeyAnswer;
 use villein_rpc::{Client, RpcError, Text};

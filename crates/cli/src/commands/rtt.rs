@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use villein_agent::internal::text::escape;
+use villein_agent::text::escape;
 use villein_rpc::response::Coordinate;
 use villein_rpc::{Client, Text};
 

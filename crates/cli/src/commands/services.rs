@@ -1,14 +1,14 @@
 //! `services`: lists the services of all hosts.
 
 use std::io::Write;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
-use villein_agent::internal::client::instance_filter::{InstanceFilter, states};
-use villein_agent::internal::model::service::job::{Job, JobState};
-use villein_agent::internal::model::service::{Health, Instance, ServiceName, is_name};
-use villein_agent::internal::render::instances::{self, Reasons};
-use villein_agent::internal::text::escape;
-use villein_agent::internal::text::suggest::nearest;
+use villein_agent::client::instance_filter::{InstanceFilter, states};
+use villein_agent::model::service::job::{Job, JobState};
+use villein_agent::model::service::{Health, Instance, ServiceName, is_name};
+use villein_agent::render::instances::{self, Reasons};
+use villein_agent::text::escape;
+use villein_agent::text::suggest::nearest;
 use villein_rpc::instances::Dismiss;
 use villein_rpc::{Request, Text};
 
@@ -248,8 +248,8 @@ fn job_row(job: &Job<'_>) -> Vec<(String, Option<Colour>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use villein_agent::internal::model::service::{SERVICES, Services};
-    use villein_core::internal::catalog::Lists;
+    use villein_agent::model::service::{SERVICES, Services};
+    use villein_core::catalog::Lists;
     use villein_rpc::response::Member;
 
     #[test]

@@ -6,12 +6,12 @@ mod summary;
 use std::io::Write;
 
 use unicode_width::UnicodeWidthStr;
-use villein_agent::internal::config::lint::command::quoted;
-use villein_agent::internal::model::status_items::title;
-use villein_agent::internal::ops::status;
-use villein_agent::internal::text::escape;
-use villein_agent::internal::text::time::time_text;
+use villein_agent::config::lint::command::quoted;
 use villein_agent::io::Clock;
+use villein_agent::model::status_items::title;
+use villein_agent::ops::status;
+use villein_agent::text::escape;
+use villein_agent::text::time::time_text;
 use villein_core::time::Instant;
 use villein_rpc::response::{Status, StatusFault, StatusItem, StatusList, refusal, verdict};
 use villein_rpc::{Client, RpcError, Text};

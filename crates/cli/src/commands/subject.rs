@@ -5,12 +5,12 @@
 
 mod duty;
 
-use villein_agent::internal::model::status_items::title;
-use villein_agent::internal::ops::status::count_problems;
-use villein_agent::internal::text::escape;
+use villein_agent::model::status_items::title;
+use villein_agent::ops::status::count_problems;
+use villein_agent::text::escape;
 use villein_rpc::response::{Finding, Status, StatusFault, StatusItem, Trace, verdict};
 use villein_rpc::{Client, RpcError, Text};
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 use self::duty::DutyState;
 use super::why;

@@ -2,14 +2,14 @@
 //!
 //! Invariant: members are only proposed. No command acts on them.
 
-use villein_agent::internal::config::lint::{expression, name};
+use villein_agent::config::lint::{expression, name};
 use villein_agent::limits::PROBLEM_NAMES;
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
 use villein_core::member::WireAddr;
 use villein_rpc::response::Member;
 use villein_rpc::{Client, Text};
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 use super::warn;
 

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use villein_agent::internal::config::lint::command::quoted;
-use villein_agent::internal::text::escape;
+use villein_agent::config::lint::command::quoted;
+use villein_agent::text::escape;
 use villein_core::character::trimmed;
 use villein_core::gotext::quote;
 use villein_rpc::request::TagChange;

@@ -4,7 +4,7 @@ use super::{Failure, Outcome, connect, failed, warn};
 use crate::args::TokenArgs;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use villein_agent::internal::model::join_token::JoinToken;
+use villein_agent::model::join_token::JoinToken;
 use villein_rpc::enrollment::Token;
 use villein_rpc::{Client, Request};
 

@@ -6,17 +6,18 @@
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
-use villein_agent::internal::config::decoder::{DecodeError, Decoded, decode};
-use villein_agent::internal::config::diagnostic::{Diagnostic, Severity, key_errors};
-use villein_agent::internal::config::lint::effect::{self, Located};
-use villein_agent::internal::config::origins::Origins;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::text::escape;
-use villein_host::internal::fs::config_dir::Listing;
-use villein_host::internal::fs::files;
-use villein_host::internal::preflight::{Diagnostics, diagnose, exposed_secret};
+use villein_agent::config::File;
+use villein_agent::config::decoder::{DecodeError, Decoded, decode};
+use villein_agent::config::diagnostic::{Diagnostic, Severity, key_errors};
+use villein_agent::config::lint::effect::{self, Located};
+use villein_agent::config::origins::Origins;
+use villein_agent::text::escape;
+use villein_host::fs::config_dir::Listing;
+use villein_host::fs::files;
+use villein_host::preflight::validate::{Diagnostics, diagnose};
+use villein_host::preflight::warnings::exposed_secret;
 
 use super::config::CONFIG_DIR;
 use super::{Failure, Outcome};
@@ -147,7 +148,7 @@ fn read(bytes: &[u8]) -> Source {
 /// Checks all files together, because an agent uses them together, and then each file alone.
 fn check_together(sources: &mut Vec<Source>, is_here: bool) {
     let files = sources.iter().map(|source| (source.path.clone(), source.decoded.clone()));
-    let origins = Origins::new(files.collect(), &RawConfig::default());
+    let origins = Origins::new(files.collect(), &File::default());
     let Diagnostics { settings: mut all, state_files } = diagnose(&origins.merged(), is_here);
     for copy in origins.copies() {
         all.retain(|found| found.severity != Severity::Fatal || found.key != copy.key);
@@ -190,7 +191,7 @@ fn add_ineffective(sources: &mut [Source]) {
     }
 
     let files: Vec<_> = sources.iter().map(|source| (source.path.clone(), source.decoded.clone())).collect();
-    for Located { file, diagnostic } in effect::lint(&files, &RawConfig::default()) {
+    for Located { file, diagnostic } in effect::lint(&files, &File::default()) {
         sources[file.unwrap_or(files.len() - 1)].diagnostics.push(diagnostic);
     }
 }
@@ -199,7 +200,7 @@ impl Source {
     /// Adds errors in this file that have no effect because another file overrides the setting.
     fn add_overridden(&mut self) {
         // Merging also removes empty texts and zeros, which mean the same as no value.
-        let alone = RawConfig::merged([self.decoded.file.clone()], &RawConfig::default());
+        let alone = File::merged([self.decoded.file.clone()], &File::default());
         // Lists are concatenated, so no file overrides them.
         let is_single = |error: &Diagnostic| !error.key.contains('[') && error.key != "lease_voters";
         for error in key_errors(&alone).into_iter().filter(is_single) {

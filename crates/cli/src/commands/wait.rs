@@ -6,7 +6,7 @@ use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::internal::render::selector::{Choice, serves};
+use villein_agent::render::selector::{Choice, serves};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::{Client, RpcError};
 

@@ -7,11 +7,11 @@ pub(super) mod service;
 use std::io::Write;
 
 use serde::Serialize;
-use villein_agent::internal::ops::why::{DUTY_STATUS, HINT, unplanned_moves};
-use villein_agent::internal::render::duties::{address_lines, addresses_json};
-use villein_agent::internal::text::escape;
-use villein_agent::internal::text::time::{iso_time, time_text};
 use villein_agent::io::Clock;
+use villein_agent::ops::why::{DUTY_STATUS, HINT, unplanned_moves};
+use villein_agent::render::duties::{address_lines, addresses_json};
+use villein_agent::text::escape;
+use villein_agent::text::time::{iso_time, time_text};
 use villein_core::time::Instant;
 use villein_rpc::request::Why;
 use villein_rpc::response::{Account, Trace};

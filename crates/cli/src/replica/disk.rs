@@ -7,9 +7,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
-use villein_host::internal::fs::path::{Dir, Entry};
+use villein_host::fs::path::{Dir, Entry};
 use villein_rpc::system::os_words;
-use villein_store::internal::DiskOp;
+use villein_store::DiskOp;
 
 /// How often and how long to wait for the replica of the previous agent to exit.
 const LOCK_TRIES: u32 = 100;

@@ -14,10 +14,10 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::path::Path;
-use villein_core::internal::store::{Frames, Open, frame};
+use villein_core::store::{Frames, Open, frame};
 use villein_core::time::{Duration, Instant};
 use villein_rpc::system::os_words;
-use villein_store::internal::{Action, Input, Replica};
+use villein_store::{Action, Input, Replica};
 
 /// Bytes of one read, and of the messages that are collected for one write. Nothing else is queued in this process.
 const BUFFER: usize = 64 << 10;
@@ -82,7 +82,7 @@ fn drive(mut replica: Replica, mut actions: Vec<Action>, mut agent: Agent, disk:
         } else if agent.flush() {
             if trim_at <= now() {
                 trim_at = now() + TRIM;
-                villein_host::internal::os::trim();
+                villein_host::os::memory::trim();
             }
             let timeout = replica.deadline().and_then(|due| due.since(now()).try_into().ok());
             let mut sources = [PollFd::new(&agent.input, PollFlags::IN), PollFd::new(&disk, PollFlags::IN)];

@@ -8,7 +8,7 @@ use std::io::{self, PipeReader, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::mpsc::{self, Sender};
 use std::thread::{self, JoinHandle};
-use villein_store::internal::DiskOp;
+use villein_store::DiskOp;
 
 pub(super) struct Worker {
     /// The machine waits for each job before it begins the next, except to exit.

@@ -3,10 +3,10 @@
 use crate::support::transcript::{Case, Shell};
 use std::path::{Path, PathBuf};
 use std::{env, fs};
-use villein_agent::config::Setting;
-use villein_agent::internal::config::raw::{
-    RawCheck, RawConfig, RawDuty, RawFile, RawKvToken, RawService, RawServiceCheck, Record, all_settings,
+use villein_agent::config::raw::{
+    RawCheck, RawDuty, RawFile, RawKvToken, RawService, RawServiceCheck, Record, all_settings,
 };
+use villein_agent::config::{File, Setting};
 
 /// A file of the repository.
 fn page(path: &str) -> String {
@@ -98,7 +98,7 @@ fn rows_of_needs<R: Record>(place: &str) -> Vec<String> {
 fn table_of_needs() -> Vec<String> {
     [
         vec!["| In | Key | Needs |".to_owned(), "|---|---|---|".to_owned()],
-        rows_of_needs::<RawConfig>("Top level"),
+        rows_of_needs::<File>("Top level"),
         rows_of_needs::<RawService>("`services`"),
         rows_of_needs::<RawServiceCheck>("`checks` of a service"),
         rows_of_needs::<RawCheck>("`checks`"),
@@ -143,7 +143,7 @@ fn configuration_page_lists_all_settings() {
 fn problems_page_explains_all_codes() {
     let page = page("docs/reference/problems.md");
     let (introduction, _) = page.split_once(" -->\n\n").expect("a comment ends the introduction");
-    let wanted = format!("{introduction} -->\n\n{}", villein_agent::internal::model::problem::reference());
+    let wanted = format!("{introduction} -->\n\n{}", villein_agent::model::problem::reference());
     if env::var_os("VILLEIN_WRITE_DOCS").is_some() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/problems.md");
         fs::write(path, &wanted).expect("the sources can be written");
@@ -159,7 +159,7 @@ fn compatibility_page_lists_only_existing_keys() {
     let rows = rows(files);
     assert!(rows.len() > 5, "{rows:?}");
     // One means nothing, here and elsewhere.
-    let unknown = rows.iter().filter(|row| RawConfig::KEYS.iter().all(|setting| setting.key != **row));
+    let unknown = rows.iter().filter(|row| File::KEYS.iter().all(|setting| setting.key != **row));
     assert_eq!(unknown.collect::<Vec<_>>(), [&"MsgpackUseNewTimeFormat"]);
 }
 

@@ -8,12 +8,11 @@
 use super::list::{Hash, List, Pool, Size};
 use super::message::Stamp;
 use super::peers::Role;
-use crate::internal::VERIFIED_MEMBERS;
-use crate::limits::{CLUSTER_INSTANCE_BYTES, CLUSTER_INSTANCES};
+use crate::limits::{CLUSTER_INSTANCE_BYTES, CLUSTER_INSTANCES, VERIFIED_MEMBERS};
 use crate::text::Text;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 /// The instances of all hosts.

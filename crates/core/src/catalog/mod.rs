@@ -27,15 +27,14 @@ use self::message::{Datagram, Delta, Message, Stamp, encode};
 use self::peers::Peers;
 use self::repair::Repair;
 use self::returns::Returns;
-use crate::internal::earliest;
 use crate::limits::{CATALOG_BURST, CATALOG_EARLY, CATALOG_PAUSE, CATALOG_VERSION_GAP};
 use crate::rng::Rng;
 use crate::text::Text;
-use crate::time::Instant;
+use crate::time::{Instant, earliest};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Highest version that is accepted, so that counting on cannot overflow.
 const VERSION_MAX: u64 = u64::MAX / 2;

@@ -6,7 +6,7 @@ use crate::member::{Absence, Status};
 use crate::rng::Rng;
 use crate::text::Text;
 use std::net::SocketAddr;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Members to which each one forwards a delta. It also gets each delta so many times, so one loss does no harm.
 const DEGREE: usize = 3;

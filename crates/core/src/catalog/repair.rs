@@ -13,7 +13,7 @@ use crate::limits::{
 use crate::text::Text;
 use crate::time::Instant;
 use std::net::SocketAddr;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Owners in one group of a comparison, and in one request for lists.
 const GROUP: usize = 8;

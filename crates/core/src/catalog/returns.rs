@@ -12,7 +12,7 @@ use crate::limits::{CATALOG_CONFIRM, CATALOG_CONFIRM_PAUSE, CATALOG_PAUSE};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use std::net::SocketAddr;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// All members ask one that has returned, at the same time. For so many of them, it has [`CATALOG_PAUSE`] to answer before they
 /// open connections instead.

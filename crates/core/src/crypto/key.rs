@@ -3,11 +3,10 @@
 //! The secret is available only through [`Key::as_bytes`] and [`Key::to_base64`]. Debug output shows only the length.
 
 use crate::character;
-use base64::Engine as _;
-use base64::alphabet;
 use base64::engine::general_purpose::{GeneralPurpose, PAD, STANDARD};
+use base64::{Engine as _, alphabet};
 use std::fmt;
-use villein_cipher::internal::Cipher;
+use villein_cipher::Cipher;
 
 /// Decoder that is as lenient as Serf's: the unused bits of the last character need not be zero.
 const LENIENT: GeneralPurpose =

@@ -6,7 +6,7 @@
 use super::key::{Key, KeyError};
 use crate::limits;
 use std::fmt;
-use villein_cipher::internal::{NONCE, TAG};
+use villein_cipher::{NONCE, TAG};
 
 /// Unit of the padding in version 0.
 const BLOCK: usize = 16;

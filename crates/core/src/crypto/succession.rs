@@ -7,7 +7,7 @@
 //! Invariant: a key with a mark has [`RANDOM`] random bytes, as many as a key for AES-192.
 
 use super::key::Key;
-use villein_cipher::internal::NONCE;
+use villein_cipher::NONCE;
 
 /// Random bytes in a key that replaces another one.
 pub const RANDOM: usize = 24;
@@ -29,7 +29,7 @@ impl Key {
     }
 
     /// A number by which two hosts tell whether they have the same key. It reveals nothing of the key.
-    pub(crate) fn fingerprint(&self) -> u64 {
+    pub fn fingerprint(&self) -> u64 {
         u64::from_be_bytes(self.mark(&[0; RANDOM]))
     }
 

@@ -27,7 +27,7 @@ use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use std::cmp::Reverse;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Set in the number of each term. Fencing tokens count microseconds, so none has it.
 const TERM_MARK: u64 = 1 << 63;

@@ -6,7 +6,7 @@ use super::advert::AdvertId;
 use super::peer::Peer;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// A time in which this host did not run, and so heard nobody.
 #[derive(Clone, Copy, Debug)]

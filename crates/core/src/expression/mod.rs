@@ -62,12 +62,12 @@ impl Allowance {
     }
 
     /// Limits the width of the expressions together, for a request that matches them against many values.
-    pub(crate) fn limit_width(&mut self, width: usize) {
+    pub fn limit_width(&mut self, width: usize) {
         self.most_width = width;
     }
 
     /// The width of the expressions so far: their matches take about so many steps for each byte of a value.
-    pub(crate) fn width(&self) -> usize {
+    pub fn width(&self) -> usize {
         self.width
     }
 

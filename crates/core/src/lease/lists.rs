@@ -13,7 +13,7 @@ use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time after which a host announces its list again, for members that have missed it.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_mins(1);

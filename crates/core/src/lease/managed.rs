@@ -98,6 +98,7 @@ pub fn adopt(
     leases.finish(outbox, out);
 }
 
+/// What this host's leases tell the store about a change of voters.
 pub fn lease_status(leases: &Leases, now: Instant) -> LeaseStatus {
     let ballot = leases.proposer.highest_ballot();
     let ends_in = leases.proposer.longest_stop_time();

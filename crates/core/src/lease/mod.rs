@@ -31,6 +31,9 @@ mod want;
 #[cfg(test)]
 mod tests;
 
+pub use self::blank::{blank_wait, expect_stop_time};
+pub use self::inspect::{grant_end, grants_free_slots};
+pub use self::lists::set_time_of_day;
 use crate::limits;
 use crate::rng::Rng;
 use crate::text::Text;
@@ -38,7 +41,7 @@ use crate::time::{Duration, Instant};
 use lists::VoterLists;
 use name::ProposerId;
 use proposer::{Cx, Outgoing, Output, Proposer};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 use voter::{Response, Voter};
 
 pub use memory::Past;

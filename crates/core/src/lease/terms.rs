@@ -7,7 +7,7 @@ use crate::limits;
 use crate::text::Text;
 use crate::time::Duration;
 use std::fmt;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 use xxhash_rust::xxh64::xxh64;
 
 /// Percent by which the clocks of two hosts may be too slow or too fast. A time server that corrects a clock lets it run up

@@ -8,7 +8,7 @@ mod voter;
 
 use super::*;
 use std::collections::VecDeque;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 const TIME: Duration = Duration::from_secs(5);
 

@@ -5,7 +5,7 @@
 
 use crate::limits::MDNS_HOSTS;
 use std::net::SocketAddr;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Longest pause between two reports of a host, in polls: about an hour.
 const PAUSE_MAX: u64 = 64;

@@ -24,7 +24,7 @@ use crate::text::Text;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Absent, Absentees, Alive, Cause, JoinIntent, Message, SerfMessage};
 use std::net::SocketAddr;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 use xxhash_rust::xxh64::xxh64;
 
 /// Probe intervals after a restart in which no failure shows. The new agent needs them to hear and refute what was said of

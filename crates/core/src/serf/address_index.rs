@@ -2,7 +2,7 @@
 
 use crate::identity::Identity;
 use std::net::SocketAddr;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Every entry has an identity. `None` sorts before all of them, so a search begins there.
 #[derive(Clone, Debug, Default)]

@@ -13,7 +13,7 @@ use crate::limits;
 use crate::member::{Event, Member, MemberEventKind};
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Longest wait for the failure of a member whose address a new one has. Handlers that keep lists of addresses must hear of
 /// the failure first.

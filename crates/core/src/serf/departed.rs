@@ -4,7 +4,7 @@
 
 use crate::identity::Identity;
 use crate::time::Moment;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Members that are gone, with the times at which they went.
 #[derive(Clone, Debug, Default)]

@@ -17,7 +17,7 @@ use crate::text::Text;
 use crate::time::Duration;
 use crate::wire::message::{Absent, Cause, JoinIntent, Message, SerfMessage};
 use std::net::SocketAddr;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Rounds for which the command waits; together they take a probe timeout.
 const AWAITED_ROUNDS: u32 = 5;

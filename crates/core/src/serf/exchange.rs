@@ -14,7 +14,7 @@ use crate::time::{Duration, Instant, Moment};
 use crate::wire::message::{EventSlot, JoinIntent, LeaveIntent, Offer, SerfMessage, SerfState, UserEvent};
 use crate::wire::native;
 use crate::wire::serf::{decode_with_rest, encode_serf};
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 impl Serf {
     /// Appends the part of the state that `extent` asks for; for a [summary](Extent::Summary) that is [`Sums`].

@@ -16,7 +16,7 @@ use crate::swim::{Swim, USER_KIND, send_user};
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Fetch, Message, Offer, SerfMessage, UserEvent};
 use std::net::SocketAddr;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time for an event to arrive. After that, the next node that offers it is asked.
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -4,15 +4,12 @@
 //! The invariant: a query is answered at most once and never after its deadline.
 
 use super::clock::Clock;
-use super::filters;
 use super::internal::{is_about_keys, is_harmful};
 use super::ring::{Heard, Ring};
-use super::{Serf, key_refusal};
+use super::{Serf, filters, key_refusal};
 use crate::broadcast::{Envelope, SerfQueue};
 use crate::command::{CommandError, Reply, Size};
 use crate::cx::Cx;
-use crate::excerpt;
-use crate::limits;
 use crate::member::{Event, QueryKey, Status, WireAddr};
 use crate::metric::Metric;
 use crate::note::Note;
@@ -21,8 +18,9 @@ use crate::text::Text;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Query, Relay, Response, SerfMessage, flags};
 use crate::wire::serf::decode_serf;
+use crate::{excerpt, limits};
 use std::net::SocketAddr;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The first memberlist protocol whose nodes relay responses (gossip.md 13.10).
 const RELAY_PROTOCOL: u8 = 5;

@@ -7,7 +7,7 @@
 use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Kind of an intent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

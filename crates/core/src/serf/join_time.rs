@@ -22,7 +22,7 @@ use crate::time::{Duration, Instant};
 use crate::wire::message::{Message, Offer, SerfMessage, SerfState};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 /// Time for which a node counts as new to this one after they first met. Gossip may bring the members of an older

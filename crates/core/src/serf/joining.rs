@@ -11,7 +11,7 @@ use crate::limits;
 use crate::note::Note;
 use crate::swim::{Purpose, Swim};
 use std::net::SocketAddr;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The running joins.
 #[derive(Clone, Debug)]

@@ -18,7 +18,7 @@ use crate::time::Instant;
 use crate::wire::message::{KeyResponse, Response, SerfMessage};
 use crate::wire::serf::{decode_key_request, encode_key_response, encode_serf};
 use std::borrow::Cow;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 const NO_KEYRING: &str = "No keyring to modify (encryption not enabled)";
 const EMPTY_KEYRING: &str = "Keyring is empty (encryption not enabled)";

@@ -10,7 +10,7 @@ use crate::limits;
 use crate::time::Instant;
 use crate::wire::message::{Message, Offer, SerfMessage, UserEvent};
 use std::net::SocketAddr;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Gossip intervals for which a node waits for a mentioned event. In a flood each step takes an eighth of one.
 const PATIENCE: u32 = 2;

@@ -18,7 +18,7 @@ use crate::text::Text;
 use crate::time::Instant;
 use crate::wire::message::{LeaveIntent, SerfMessage};
 use crate::wire::serf::encode_meta;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Progress of this node's leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,7 +17,7 @@ use crate::identity::Identity;
 use crate::io::Outbox;
 use crate::member::{Event, MemberEventKind, Status};
 use std::net::SocketAddr;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Members with changes that have not been reported.
 #[derive(Clone, Debug, Default)]

@@ -10,8 +10,8 @@ use super::departed::Gone;
 use super::entry::{Entry, Memory, Phase};
 use super::intents::{By, IntentTime, Intents, Kind, Upsert};
 use crate::identity::Identity;
-use crate::internal::VERIFIED_MEMBERS;
 use crate::limits;
+use crate::limits::VERIFIED_MEMBERS;
 use crate::member::{Member, Status};
 use crate::note::Note;
 use crate::text::Text;
@@ -19,7 +19,7 @@ use crate::time::{Duration, Instant, Moment};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Result of applying an intent.
 #[derive(Clone, Debug, PartialEq)]

@@ -9,7 +9,7 @@ use crate::cx::Cx;
 use crate::identity::Identity;
 use crate::text::Text;
 use crate::time::Instant;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Probe intervals after its first state in which a node learns, by comparing, what that state lacked.
 const COMPARING: u32 = 2;

@@ -21,7 +21,7 @@ use crate::text::Text;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Filter, Query, Response, SerfMessage, flags};
 use crate::wire::serf::encode_filter;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The first Serf protocol with queries (gossip.md 13.3).
 const QUERY_PROTOCOL: u8 = 4;

@@ -18,7 +18,7 @@ use crate::member::{Status, Tags};
 use crate::note::Note;
 use crate::text::Text;
 use crate::wire::serf::decode_meta;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Names of the nodes that should answer. The error says that an expression is invalid, so that no node can match it,
 /// wherever the query is sent.

@@ -17,15 +17,14 @@ use super::{Due, Serf};
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
 use crate::identity::Identity;
-use crate::internal::FIRST_DATE;
 use crate::limits;
 use crate::member::{Status, Versions, WireAddr};
 use crate::snapshot::{Details, Restored};
 use crate::text::Text;
-use crate::time::{Duration, Instant, Moment};
+use crate::time::{Duration, FIRST_DATE, Instant, Moment};
 use crate::wire::message::Cause;
 use std::net::SocketAddr;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Time for which a node that hears nobody waits for others that are silent. A host may be up minutes before its network.
 pub(super) const LONELY: Duration = Duration::from_mins(5);

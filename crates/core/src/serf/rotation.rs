@@ -14,7 +14,7 @@ use crate::swim::Swim;
 use crate::text::Text;
 use crate::wire::serf::{decode_key_response, encode_key_request};
 use std::collections::VecDeque;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Text for a member that gives no reason.
 const NO_REASON: &str = "failed without an error message";

@@ -12,7 +12,7 @@ use crate::limits;
 use crate::member::Event;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Offer, UserEvent};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Longest wait for a gap: as long as two nodes take to find what gossip has lost.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -19,7 +19,7 @@ use crate::limits;
 use crate::swim::Swim;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Awaited members that are always probed together.
 const FEW: usize = 16;

@@ -7,7 +7,7 @@ use crate::limits::FORMER_MEMBERS;
 use crate::note::Note;
 use crate::text::Text;
 use crate::wire::message::{Offer, UserEvent};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Contents of a snapshot file.
 #[derive(Clone, Debug, Default)]

@@ -4,7 +4,7 @@ use super::list::{ListVersion, ReplicaId, VoterList};
 use super::{appended, encode};
 use crate::text::Text;
 use serde::{Deserialize, Serialize};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 const MAGIC: &[u8] = b"villein voter 1\n";

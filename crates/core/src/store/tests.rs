@@ -5,12 +5,12 @@ mod opening;
 mod released;
 
 use super::kv;
-use villein_core::internal::store::{
+use villein_core::rng::Rng;
+use villein_core::store::{
     Body, Divergence, Envelope, Frames, HostDetails, HostReport, Leadership, ListVersion, LogId, LogVersion,
     Part, Phase, Poll, Progress, ProgressDetails, Refusal, Request, Role, SEATS, Seat, Stored, ToAgent,
     VoterList, encode, frame,
 };
-use villein_core::rng::Rng;
 use villein_core::time::Duration;
 
 fn seat(id: u64) -> Seat {

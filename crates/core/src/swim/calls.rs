@@ -17,10 +17,9 @@ use crate::member::{CallNews, Event};
 use crate::time::Instant;
 use crate::wire::message::{StreamMessage, Words};
 use crate::wire::native;
-use crate::wire::serf::StreamRefusal;
-use crate::wire::serf::{Side, StreamReader, encode_stream_err};
+use crate::wire::serf::{Side, StreamReader, StreamRefusal, encode_stream_err};
 use std::net::SocketAddr;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Random number of one side of a call.
 type Number = [u8; Words::NUMBER];

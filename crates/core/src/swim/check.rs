@@ -24,7 +24,7 @@ use crate::time::{Duration, Instant};
 use crate::wire::message::{Accusation, Message, Ping};
 use crate::wire::{Dialect, Peer};
 use std::net::SocketAddr;
-use villein_sorted::internal as sorted;
+use villein_sorted::Entry as MapEntry;
 
 /// Unanswered pings that a test takes. If a fifth of all packets is lost, a suspect that is there misses so many only
 /// once in two hundred tests.
@@ -269,7 +269,7 @@ impl Swim {
             return;
         }
         self.confirmed.retain(|_, at| cx.now.since(*at) < interval);
-        if let sorted::Entry::Vacant(entry) = self.confirmed.entry(idx) {
+        if let MapEntry::Vacant(entry) = self.confirmed.entry(idx) {
             entry.insert(cx.now);
             let own = Accusation { incarnation: claim.incarnation, node: claim.node, from: &self.name };
             self.send(to, &Message::Suspect(own), cx);

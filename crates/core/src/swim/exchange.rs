@@ -20,13 +20,15 @@ use crate::note::Note;
 use crate::text::Text;
 use crate::time::Instant;
 use crate::wire::message::{Ack, Difference, EventSums, Ping, PushNode, PushPull, StreamMessage};
-use crate::wire::serf::{Side, StreamReader, StreamRefusal};
-use crate::wire::serf::{encode_push_pull, encode_stream_ack, encode_stream_err, encode_stream_ping};
+use crate::wire::serf::{
+    Side, StreamReader, StreamRefusal, encode_push_pull, encode_stream_ack, encode_stream_err,
+    encode_stream_ping,
+};
 use crate::wire::{Dialect, native};
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Reason why the layer above wants an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -75,7 +75,7 @@ use crate::wire::message::{Accusation, Alive, Message, Source};
 use crate::wire::serf::{Codec, encode_meta};
 use crate::wire::{Dialect, Peer};
 use std::net::SocketAddr;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Bytes that a message for the layer above needs in a datagram of its own, in addition to its body and the overhead.
 pub(crate) const USER_KIND: usize = 1;

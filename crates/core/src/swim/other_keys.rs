@@ -15,7 +15,7 @@ use crate::note::Note;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{PushNode, PushPull};
 use std::net::{IpAddr, SocketAddr};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time for which a peer must go on before it counts as a stranger. One that was away while the key was changed cannot
 /// read the first packets either, and gets the key within milliseconds.

@@ -3,7 +3,7 @@
 //! [`message`] holds the messages, independent of any encoding. Each dialect is a module that encodes and decodes them.
 //! No rule of the protocol is here: a decoder returns what a peer said, and does not decide what follows from it.
 
-pub(crate) mod fuzz;
+pub mod fuzz;
 pub mod message;
 pub mod native;
 pub mod serf;

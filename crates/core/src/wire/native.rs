@@ -80,6 +80,11 @@ pub fn encode_absentees(absentees: &Absentees<'_>, out: &mut Vec<u8>) {
     }
 }
 
+/// Decodes the bytes behind a state. Anything else than a list of absent members means nothing there.
+pub fn decode_absentees(rest: &[u8]) -> Absentees<'_> {
+    decode_trailer(rest).0
+}
+
 /// What the sender of a state knows about members that are not among its live nodes (native.md 10).
 #[derive(Debug, Default, PartialEq, Serialize, serde::Deserialize)]
 pub(crate) struct FailureReport<'a> {
@@ -94,7 +99,7 @@ pub(crate) struct FailureReport<'a> {
     pub(crate) is_complete: bool,
 }
 
-/// Appends everything that follows a state. Release 0.3 reads the absent members and ignores the rest. `ages` has the
+/// Appends everything that follows a state. `ages` has the
 /// seconds since the last event in each of the state's slots.
 pub(crate) fn encode_trailer(
     absentees: &Absentees<'_>,
@@ -117,7 +122,7 @@ pub(crate) fn encode_trailer(
 }
 
 /// Decodes the bytes behind a state. A part that is missing or malformed is empty.
-pub fn decode_trailer(rest: &[u8]) -> (Absentees<'_>, FailureReport<'_>, Vec<u32>) {
+pub(crate) fn decode_trailer(rest: &[u8]) -> (Absentees<'_>, FailureReport<'_>, Vec<u32>) {
     let first = rest.strip_prefix(&[VERSION]).and_then(|body| postcard::take_from_bytes(body).ok());
     let (absentees, rest) = first.unwrap_or_default();
     let (testimony, rest) = postcard::take_from_bytes(rest).unwrap_or_default();

@@ -1,8 +1,8 @@
 //! What one voter of a managed list must keep, whatever reaches it. `cargo xtask sim search` tests whole clusters, but some
 //! of these messages need more faults than it tries.
 
-use villein_core::internal::store::{ListVersion, Phase, Role, Seat, VoterList, lease_status, resume_leases};
 use villein_core::lease::{Action, Ask, Input, Leases, Letter, Message, Past, Reply, Request};
+use villein_core::store::{ListVersion, Phase, Role, Seat, VoterList, lease_status, resume_leases};
 use villein_core::time::{Duration, Instant};
 
 const LEASE_TIME: Duration = Duration::from_secs(3);

@@ -171,8 +171,8 @@ fn absent_members_are_encoded_after_the_state() {
     assert_eq!(hex(&written), "", "a state without any is that of Serf");
     native::encode_absentees(&all, &mut written);
     assert_eq!(hex(&written), "400206016100ac020601620200");
-    assert_eq!(native::decode_trailer(&written).0, all);
+    assert_eq!(native::decode_absentees(&written), all);
     for cut in 0..written.len() {
-        assert_eq!(native::decode_trailer(&written[..cut]).0, Absentees::default(), "{cut}");
+        assert_eq!(native::decode_absentees(&written[..cut]), Absentees::default(), "{cut}");
     }
 }

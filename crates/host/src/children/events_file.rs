@@ -17,18 +17,16 @@ use crate::os::worker::{Ending, Jobs, Worker, thread_named};
 use nix::unistd::Pid;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender as Go, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
-use villein_agent::internal::features::handlers::events_file;
-use villein_agent::internal::io::{Input, SyncTarget};
-use villein_agent::io::{ChildId, KeepOp, Process};
+use std::{io, thread};
+use villein_agent::features::handlers::events_file;
+use villein_agent::io::{ChildId, Input, KeepOp, Process, SyncTarget};
 
 /// An open events file with its content.
 #[derive(Debug)]

@@ -5,7 +5,7 @@
 
 use loona_hpack::{Decoder, Encoder};
 use std::fmt;
-use villein_agent::internal::io::GrpcCall;
+use villein_agent::io::probe::GrpcCall;
 
 /// Bytes of all frames that are read. It is the initial window of flow control, so no window has to be opened.
 const RESPONSE_BYTES: usize = 65_535;
@@ -336,7 +336,7 @@ fn varint(bytes: &mut &[u8]) -> Option<u64> {
 
 /// The body of the fuzz target.
 #[cfg(any(test, feature = "conformance"))]
-pub(crate) mod fuzz {
+pub mod fuzz {
     use super::{
         CONTINUATION, DATA, END_HEADERS, END_STREAM, GrpcCall, HEADERS, HealthCall, PADDED, PING, SETTINGS,
         STREAM, push_frame,

@@ -12,14 +12,14 @@
 //! usually the shell, which exits at once while the script still cleans up.
 
 pub(crate) mod events_file;
-pub(crate) mod grpc;
+pub mod grpc;
 mod orphans;
 mod output;
 mod predecessors;
-pub(crate) mod probe;
+pub mod probe;
 mod prober;
-pub(crate) mod program;
-pub(crate) mod replica;
+pub mod program;
+pub mod replica;
 mod shell;
 
 use self::orphans::Waited;
@@ -151,7 +151,7 @@ impl Children {
     pub(crate) fn probe_url(
         &mut self,
         id: ChildId,
-        probe: villein_agent::internal::io::UrlProbe,
+        probe: villein_agent::io::probe::UrlProbe,
     ) -> Result<(), String> {
         match probe::plain_address(&probe) {
             Some(addr) => self.queue_check(id, addr, Exchange::of_url(&probe), probe.longest),
@@ -210,8 +210,7 @@ impl Children {
             let found = probe();
             drop(place);
             if let Some(validity) = found.certificate {
-                let _ = inbox
-                    .queue_blocking(villein_agent::internal::io::Input::ProbeCertificate { id, validity });
+                let _ = inbox.queue_blocking(villein_agent::io::Input::ProbeCertificate { id, validity });
             }
             let _ = inbox.put_blocking(probe::arrival(id, found.result));
         };

@@ -19,7 +19,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use villein_agent::internal::features::duties::guard::GUARD;
+use villein_agent::features::duties::guard::GUARD;
 use villein_agent::io::{PROGRAM_OUTPUT, Program};
 use villein_rpc::system::os_words;
 

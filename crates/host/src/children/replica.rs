@@ -20,8 +20,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
-use villein_agent::internal::io::Input;
-use villein_agent::io::{ChildStatus, FileContents};
+use villein_agent::io::{ChildStatus, FileContents, Input};
 use villein_rpc::system::os_words;
 
 /// The first argument of a replica. The second is its directory.

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fs, process, thread};
-use villein_agent::internal::config::entry::handler::Handler;
+use villein_agent::config::entry::handler::Handler;
 use villein_agent::io::Signal;
 use villein_rpc::request::Join;
 

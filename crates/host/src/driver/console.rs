@@ -11,16 +11,15 @@ use crate::limits;
 use crate::os::worker::{Ending, Jobs, Worker, thread_named};
 use rustix::fs::{FileType, fstat};
 use rustix::io::{Errno, ReadWriteFlags, pwritev2};
-use std::env;
 use std::io::{self, IoSlice, IsTerminal, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
 use std::time::Instant;
+use std::{env, thread};
 use villein_agent::config::LogFormat;
-use villein_agent::internal::text::colours::Colours;
+use villein_agent::text::colours::Colours;
 
 /// Prints pieces of text in order.
 #[derive(Debug)]

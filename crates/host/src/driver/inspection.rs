@@ -8,9 +8,10 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::io::{Input, SecretFiles};
-use villein_agent::internal::io::{PreflightRequest, ReviewRequest};
+use villein_agent::config::File;
+use villein_agent::io::Input;
+use villein_agent::io::preflight::{PreflightRequest, ReviewRequest};
+use villein_agent::io::secret_files::SecretFiles;
 
 #[derive(Debug)]
 pub(super) enum Inspection {
@@ -25,9 +26,9 @@ pub(super) enum Inspection {
     /// Which containers have these files as mounts of their own.
     Mounts(Vec<Vec<u8>>),
     /// What the configuration on disk would do, with these flags of the agent.
-    Preflight(PreflightRequest, Arc<RawConfig>),
+    Preflight(PreflightRequest, Arc<File>),
     /// What that configuration holds.
-    Review(ReviewRequest, Arc<RawConfig>),
+    Review(ReviewRequest, Arc<File>),
 }
 
 impl Inspection {

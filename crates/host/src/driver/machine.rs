@@ -12,8 +12,7 @@ use crate::net::aliases;
 use crate::net::resolve::Resolver;
 use crate::net::unix_requests::UnixRequests;
 use std::collections::{BTreeMap, VecDeque};
-use villein_agent::internal::io::{Action, Input};
-use villein_agent::io::{ChildId, ChildStatus, Conn, ConnOp, Process, Program, Socket};
+use villein_agent::io::{Action, ChildId, ChildStatus, Conn, ConnOp, Input, Process, Program, Socket};
 use villein_rpc::system::os_words;
 
 /// Everything that actions work on, except the network.

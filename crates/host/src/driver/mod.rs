@@ -6,7 +6,7 @@
 //!
 //! Invariant: [`turn`](Driver::turn) never blocks.
 
-pub(crate) mod console;
+pub mod console;
 mod exposure;
 mod inspection;
 mod machine;
@@ -44,9 +44,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 use villein_agent::Agent;
-use villein_agent::internal::agent;
-use villein_agent::internal::io::{Action, Input};
-use villein_agent::io::{Conn, ConnEvent, Outbox, Printed, ProcessEnv, Socket};
+use villein_agent::io::{Action, Conn, ConnEvent, Input, Outbox, Printed, ProcessEnv, Socket};
 use villein_core::time::Instant as Virtual;
 use villein_rpc::system::os_words;
 
@@ -81,7 +79,6 @@ pub trait Net {
         Err(io::ErrorKind::Unsupported.into())
     }
     /// Accepts TLS clients of the HTTP API or the Consul API on this socket too. Returns the descriptors of all sockets.
-    #[doc(hidden)]
     fn listen_with_tls(
         &mut self,
         _: Listener,
@@ -243,10 +240,10 @@ impl Driver {
             self.started = true;
             self.listen(net);
             let process_env = std::mem::take(&mut self.process_env);
-            let has_log = agent::store_log(&self.agent).is_some_and(|log| log.exists());
+            let has_log = self.agent.store_log().is_some_and(|log| log.exists());
             // The clock of leases is reported first too, so that the agent never counts on another one.
             ended = self
-                .dispatch(Input::Surroundings(process_env), net)
+                .dispatch(Input::ProcessEnv(process_env), net)
                 .or_else(|| self.dispatch(Input::Aliases(crate::net::aliases::find()), net))
                 .or_else(|| has_log.then(|| self.dispatch(Input::StoreLogFound, net)).flatten())
                 .or_else(|| self.dispatch(Input::Started, net));
@@ -295,7 +292,7 @@ impl Driver {
                 if !is_behind {
                     return self.inbox.next();
                 }
-                let has_lease = |conn| agent::has_lease(&self.agent, conn);
+                let has_lease = |conn| self.agent.has_lease(conn);
                 let urgent = self.postponed.next_urgent(&mut self.inbox, has_lease);
                 has_served_client |= urgent.is_none();
                 urgent.or_else(|| self.postponed.next())
@@ -436,7 +433,7 @@ impl Driver {
                 self.machine.writers.stop_recording();
                 self.dispatch(Input::RecordingEnded(&why), net)
             }
-            Arrival::Remarks(lines) => self.dispatch(Input::Remarks(lines), net),
+            Arrival::Remarks(lines) => self.dispatch(Input::ConfigWarnings(lines), net),
             Arrival::Refused(by) => self.dispatch(Input::Refused { by }, net),
             Arrival::AddressLost { lost, now } => self.dispatch(Input::AddressLost { lost, now }, net),
             Arrival::AddressBack => self.dispatch(Input::AddressBack, net),
@@ -499,7 +496,7 @@ impl Driver {
     fn dispatch(&mut self, input: Input<'_>, net: &mut impl Net) -> Option<u8> {
         let is_preamble = matches!(
             input,
-            Input::Surroundings(_) | Input::Aliases(_) | Input::EventsRead(_) | Input::Boottime { .. }
+            Input::ProcessEnv(_) | Input::Aliases(_) | Input::EventsRead(_) | Input::Boottime { .. }
         );
         if self.started
             && !is_preamble
@@ -551,10 +548,11 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Waker};
     use villein_agent::config::{Discover, Family};
-    use villein_agent::io::ChildStatus;
-    use villein_agent::io::{ChildId, ConfigFile, Contents, Kill, SaveId, Signal, Sink, Spawn, StoreOp};
-    use villein_core::internal::Snapshot as SnapshotContents;
+    use villein_agent::io::{
+        ChildId, ChildStatus, ConfigFile, Contents, Kill, SaveId, Signal, Sink, Spawn, StoreOp,
+    };
     use villein_core::mdns::{GROUP_V4, Via};
+    use villein_core::snapshot::Snapshot as SnapshotContents;
 
     /// Network that refuses every datagram, and records those and the connections that were ended.
     #[derive(Debug, Default)]

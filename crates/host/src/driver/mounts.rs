@@ -14,7 +14,7 @@ use std::io::{self, Read};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use villein_agent::internal::io::{CopyState, FoundMounts, MountGap, MountedCopy};
+use villein_agent::io::mounts::{CopyState, FoundMounts, MountGap, MountedCopy};
 
 /// The kernel gives its first PID namespace a fixed number.
 const HOST_PID_NAMESPACE: &str = "pid:[4026531836]";

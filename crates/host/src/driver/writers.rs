@@ -9,10 +9,9 @@
 use crate::children::events_file::{Entry, Events, Known};
 use crate::driver::console::Console;
 use crate::driver::inspection::Inspection;
-use crate::fs::owner;
 use crate::fs::recorder::{Recorder, Recording};
 use crate::fs::snapshot::{Snapshot, TOO_SLOW, Writer};
-use crate::fs::{file_ops, files};
+use crate::fs::{file_ops, files, owner};
 use crate::inbox::{Arrival, Queued, Sender};
 use crate::limits;
 use crate::net::interface;
@@ -21,21 +20,21 @@ use crate::os::notify;
 use crate::os::worker::{Ending, Worker, thread_named};
 use crate::preflight::lints;
 use std::collections::BTreeMap;
-use villein_agent::internal::io::{
-    FoundMounts, MountGap, Overwrite, Ownership, PreflightRequest, ReviewRequest, SecretFiles, SyncTarget,
-    Tail,
-};
+use villein_agent::io::mounts::{FoundMounts, MountGap};
+use villein_agent::io::ownership::Ownership;
+use villein_agent::io::preflight::{PreflightRequest, ReviewRequest};
+use villein_agent::io::secret_files::SecretFiles;
+use villein_agent::io::{Overwrite, SyncTarget, Tail};
 
 use std::io;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::io::Input;
+use villein_agent::config::File;
 use villein_agent::io::{
-    ChildId, Clock, FileContents, FileId, FileOp, KeepOp, Outbox, OwnedFileOp, SaveId, ServiceState, Sink,
-    StoreOp,
+    ChildId, Clock, FileContents, FileId, FileOp, Input, KeepOp, Outbox, OwnedFileOp, SaveId, ServiceState,
+    Sink, StoreOp,
 };
 use villein_agent::recording::Header;
 use villein_core::text::Secret;
@@ -65,13 +64,13 @@ pub struct Writers {
     /// Ends of closed workers that still write to the disk.
     closed: Vec<Ending>,
     /// Flags of the agent, which override the configuration files.
-    pub(crate) flags: Arc<RawConfig>,
+    pub(crate) flags: Arc<File>,
 }
 
 #[derive(Debug)]
 enum FileJob {
     Save(SaveId, PathBuf, Secret),
-    ReadConfig(Vec<PathBuf>, Arc<RawConfig>),
+    ReadConfig(Vec<PathBuf>, Arc<File>),
     Shared(FileId, PathBuf, OwnedFileOp),
     Owned(FileId, PathBuf, OwnedFileOp, Ownership),
     InPlace(FileId, PathBuf, Overwrite),
@@ -487,7 +486,7 @@ mod tests {
         let discovery = r#"{"interface": "lo", "mdns": {"interface": "nosuch0"}}"#;
         assert_eq!(read(&mut outlets, discovery), refused("mDNS network interface"));
         assert_eq!(read(&mut outlets, "{bad"), Ok(1), "the agent says what is wrong");
-        outlets.flags = Arc::new(RawConfig { interface: Some("lo".into()), ..RawConfig::default() });
+        outlets.flags = Arc::new(File { interface: Some("lo".into()), ..File::default() });
         assert_eq!(read(&mut outlets, wrong), Ok(1), "the flag counts");
     }
 

@@ -12,9 +12,8 @@ use std::fs::TryLockError;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use villein_agent::internal::features::files::round::is_sidecar;
-use villein_agent::internal::io::{Overwrite, Tail};
-use villein_agent::io::FileOp;
+use villein_agent::features::files::round::is_sidecar;
+use villein_agent::io::{FileOp, Overwrite, Tail};
 
 /// Does something with a file that other programs read. Returns the contents of a file that was read, if it exists, or
 /// that somebody else has changed, so that it was not replaced.

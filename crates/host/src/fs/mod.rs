@@ -2,12 +2,12 @@
 
 pub(crate) mod atomic_write;
 mod attributes;
-pub(crate) mod config_dir;
-pub(crate) mod file_ops;
-pub(crate) mod files;
+pub mod config_dir;
+pub mod file_ops;
+pub mod files;
 pub(crate) mod owner;
-pub(crate) mod path;
-pub(crate) mod private_copies;
-pub(crate) mod recorder;
+pub mod path;
+pub mod private_copies;
+pub mod recorder;
 mod sidecar;
 pub(crate) mod snapshot;

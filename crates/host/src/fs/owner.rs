@@ -14,8 +14,8 @@ use std::fs::{File, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
-use villein_agent::internal::io::Ownership;
 use villein_agent::io::FileOp;
+use villein_agent::io::ownership::Ownership;
 
 pub(crate) fn uid(name: &str) -> Result<u32, String> {
     let found = user_named(name).ok().flatten().map(|user| user.uid.as_raw());

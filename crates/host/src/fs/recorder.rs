@@ -18,8 +18,7 @@ use std::io::{self, Read, Write};
 use std::panic;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Clock, Outbox};
+use villein_agent::io::{Clock, Input, Outbox};
 use villein_agent::recording::{Build, End, Header, SIGNATURE, Scribe};
 
 /// Size limit of a recording when the operator sets none, in MiB: enough for days of a small cluster, or hours of a

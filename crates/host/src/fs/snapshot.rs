@@ -22,8 +22,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
-use villein_agent::internal::io::{Input, SyncTarget};
-use villein_agent::io::StoreOp;
+use villein_agent::io::{Input, StoreOp, SyncTarget};
 
 /// What differs between the files that are written like a snapshot.
 #[derive(Clone, Copy, Debug)]

@@ -14,8 +14,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::thread;
 use std::time::Instant;
-use villein_agent::config::RPC_ADDR;
-use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::config::{File, RPC_ADDR};
 use villein_core::member::WireAddr;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
@@ -57,7 +56,7 @@ impl BindPlan {
     /// Reads the addresses from the settings; names are looked up. An address chosen here is reported to `say`. `Err`
     /// is the message for the operator.
     pub(crate) fn new(
-        file: &RawConfig,
+        file: &File,
         interface: Option<Interface>,
         mdns_interface: Option<Interface>,
         say: impl FnOnce(&str),
@@ -176,7 +175,7 @@ impl BindPlan {
 
 /// Whether an agent with this name has no other agent to contact: the settings name none to join, and its snapshot,
 /// with the content `known`, lists none.
-pub(crate) fn is_without_members(file: &RawConfig, name: &Text, known: &[u8]) -> bool {
+pub(crate) fn is_without_members(file: &File, name: &Text, known: &[u8]) -> bool {
     let has_aims = !file.start_join.is_empty() || !file.retry_join.is_empty() || file.discover.is_some();
     let past = Restored::parse(known, file.rejoin_after_leave == Some(true));
     !has_aims && other_members(&past, name).next().is_none()
@@ -191,7 +190,7 @@ fn other_members(past: &Restored, own_name: &Text) -> impl Iterator<Item = Socke
 
 /// Reasons why an agent with these settings cannot start on this machine, each with the key of its setting. A port that
 /// is taken does not count, because the agent may be running. Names are looked up, which may take long.
-pub(crate) fn hindrances(file: &RawConfig) -> Vec<(&'static str, String)> {
+pub(crate) fn hindrances(file: &File) -> Vec<(&'static str, String)> {
     let mut found = Vec::new();
     let named = |name: &Option<Text>| name.as_ref().map(|name| Interface::named(name.to_string().trim()));
     let (interface, mdns_interface) = (named(&file.interface), named(&file.mdns_interface));
@@ -248,7 +247,7 @@ pub(crate) fn listening_ip(text: &str) -> Result<Option<IpAddr>, String> {
 }
 
 /// Warning about an address at which other hosts will hardly reach this agent, with its key.
-pub(crate) fn doubts(file: &RawConfig) -> Option<(&'static str, String)> {
+pub(crate) fn doubts(file: &File) -> Option<(&'static str, String)> {
     let host = |text: &Text| HostPort::parse(&text.to_string()).ok().filter(|named| named.host != PRIVATE);
     let resolved = |text: &Option<Text>| host(text.as_ref()?)?.resolve().ok()?;
     let (key, text) =
@@ -301,7 +300,7 @@ fn is_being_checked(ip: IpAddr) -> bool {
 }
 
 /// Gossip address from the settings, and whether only private addresses are meant.
-fn listening(file: &RawConfig) -> Result<(Bind, bool), String> {
+fn listening(file: &File) -> Result<(Bind, bool), String> {
     let text = file.bind.as_ref().map(Text::to_string).unwrap_or_default();
     let parsed = HostPort::parse(&text)?;
     if parsed.host != PRIVATE {
@@ -345,7 +344,7 @@ mod tests {
     fn advertised_address_matches_report() {
         let announced = |bind: &str, advertise: &str| {
             let advertise = text(advertise).filter(|text| !text.is_empty());
-            let file = RawConfig { bind: text(bind), advertise, ..RawConfig::default() };
+            let file = File { bind: text(bind), advertise, ..File::default() };
             let mut place = BindPlan::new(&file, None, None, |_| ()).expect("both are addresses");
             let announced = place.find_advertised(|| false).expect("nothing needs to be chosen");
             (place.bind.shown(7946), announced.addr, announced.port)
@@ -375,12 +374,7 @@ mod tests {
         );
         let doubted = |bind: &str, advertise: Option<&str>, seed: &str| {
             let advertise = advertise.map(Text::from);
-            let file = RawConfig {
-                bind: text(bind),
-                advertise,
-                retry_join: vec![seed.into()],
-                ..RawConfig::default()
-            };
+            let file = File { bind: text(bind), advertise, retry_join: vec![seed.into()], ..File::default() };
             doubts(&file).map(|(key, _)| key)
         };
         assert_eq!(doubted("127.0.1.1", None, "10.0.0.2"), Some("bind"));
@@ -394,34 +388,33 @@ mod tests {
 
     #[test]
     fn agent_without_seeds_has_no_members() {
-        let alone =
-            |file: &RawConfig, known: &str| is_without_members(file, &Text::from("me"), known.as_bytes());
-        let nothing = RawConfig::default();
+        let alone = |file: &File, known: &str| is_without_members(file, &Text::from("me"), known.as_bytes());
+        let nothing = File::default();
         assert!(alone(&nothing, ""));
         assert!(alone(&nothing, "alive: me 10.0.0.1:7946\nalive: my-old-name 127.0.0.1:7946\n"));
         assert!(!alone(&nothing, "alive: me 10.0.0.1:7946\nalive: other 10.0.0.2:7946\n"));
-        assert!(!alone(&RawConfig { retry_join: vec!["a".into()], ..RawConfig::default() }, ""));
-        assert!(!alone(&RawConfig { start_join: vec!["a".into()], ..RawConfig::default() }, ""));
-        assert!(!alone(&RawConfig { discover: text("a"), ..RawConfig::default() }, ""));
+        assert!(!alone(&File { retry_join: vec!["a".into()], ..File::default() }, ""));
+        assert!(!alone(&File { start_join: vec!["a".into()], ..File::default() }, ""));
+        assert!(!alone(&File { discover: text("a"), ..File::default() }, ""));
     }
 
     #[test]
     fn start_obstacles_name_their_key() {
-        let fine = RawConfig {
+        let fine = File {
             bind: text("127.0.0.1"),
             interface: text("lo "),
             rpc_addr: text("localhost:7373"),
-            ..RawConfig::default()
+            ..File::default()
         };
         assert_eq!(hindrances(&fine), []);
-        let file = RawConfig {
+        let file = File {
             bind: text("192.0.2.1"),
             interface: text("nosuch0"),
             mdns_interface: text("nosuch1"),
             advertise: text("10.0.0.1/24"),
             rpc_addr: text("192.0.2.1:7373"),
             dns_addr: text("127.0.0.1"),
-            ..RawConfig::default()
+            ..File::default()
         };
         let expected = [
             ("interface", "nosuch0: no such network interface"),
@@ -432,10 +425,10 @@ mod tests {
             ("dns_addr", "address 127.0.0.1: missing port in address"),
         ];
         assert_eq!(hindrances(&file), expected.map(|(key, why)| (key, why.to_owned())));
-        let elsewhere = RawConfig { bind: text("127.0.0.2"), ..fine };
+        let elsewhere = File { bind: text("127.0.0.2"), ..fine };
         let why = "Interface 'lo' has no '127.0.0.2' address".to_owned();
         assert_eq!(hindrances(&elsewhere), [("interface", why)]);
-        let meant = RawConfig { bind: text("::1:7946"), ..RawConfig::default() };
+        let meant = File { bind: text("::1:7946"), ..File::default() };
         assert_eq!(hindrances(&meant), [("bind", "address ::1:7946: write [::1]:7946".to_owned())]);
     }
 }

@@ -8,8 +8,8 @@ use crate::net::netlink::Netlink;
 use nix::net::if_::if_nametoindex;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
-use villein_agent::internal::config::merge::{MergedSources, merge};
-use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::config::File;
+use villein_agent::config::merge::{MergedSources, merge};
 use villein_agent::io::ConfigFile;
 use villein_core::text::Text;
 
@@ -75,7 +75,7 @@ fn interface_of(name: &str) -> &str {
 
 /// Checks that the interfaces named by these files and flags exist. All other faults are left to the agent. `Err` is
 /// the message for the operator.
-pub(crate) fn check(files: &[ConfigFile], flags: &RawConfig) -> Result<(), String> {
+pub(crate) fn check(files: &[ConfigFile], flags: &File) -> Result<(), String> {
     let Ok(MergedSources { file, .. }) = merge(files, flags) else { return Ok(()) };
     Interface::wanted("network interface", file.interface.as_ref())?;
     Interface::wanted("mDNS network interface", file.mdns_interface.as_ref()).map(drop)

@@ -2,23 +2,23 @@
 
 pub(crate) mod address;
 pub(crate) mod advertise;
-pub(crate) mod aliases;
+pub mod aliases;
 mod batch;
 pub(crate) mod bind;
 pub(crate) mod bind_plan;
 pub(crate) mod bpf;
 pub(crate) mod datagrams;
 pub(crate) mod fd_store;
-pub(crate) mod floating;
+pub mod floating;
 mod hosts;
 pub(crate) mod interface;
 pub(crate) mod listener;
 pub(crate) mod listening;
 pub(crate) mod multicast;
-pub(crate) mod netlink;
-pub(crate) mod peer_uid;
+pub mod netlink;
+pub mod peer_uid;
 pub(crate) mod reselection;
-pub(crate) mod resolve;
+pub mod resolve;
 pub(crate) mod routes;
 pub(crate) mod sinks;
 pub(crate) mod sockets;

@@ -1,6 +1,6 @@
 //! Replaces `tls.rs` in a build without the feature `tls`.
 
-use villein_agent::internal::io::Validity;
+use villein_agent::io::tls::Validity;
 
 pub(crate) fn connect<S>(
     _stream: S,

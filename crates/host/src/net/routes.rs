@@ -13,7 +13,7 @@ use nix::libc;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::mpsc;
 use std::thread;
-use villein_agent::internal::model::floating::{KernelRoute, MAIN_TABLE};
+use villein_agent::model::floating::{KernelRoute, MAIN_TABLE};
 use villein_core::text::Text;
 
 /// The hosts that show on which network the cluster is.

@@ -15,8 +15,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
-use villein_agent::internal::io::Input;
-use villein_agent::io::FileContents;
+use villein_agent::io::{FileContents, Input};
 use villein_rpc::system::os_words;
 
 /// Bytes that are read at once.

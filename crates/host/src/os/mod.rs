@@ -2,15 +2,15 @@
 
 pub(crate) mod accounts;
 #[cfg(any(test, feature = "conformance"))]
-pub(crate) mod alone;
-pub(crate) mod clock;
-pub(crate) mod machine;
-pub(crate) mod memory;
-pub(crate) mod mount_table;
-pub(crate) mod notify;
+pub mod alone;
+pub mod clock;
+pub mod machine;
+pub mod memory;
+pub mod mount_table;
+pub mod notify;
 pub(crate) mod pool;
-pub(crate) mod priority;
-pub(crate) mod process;
+pub mod priority;
+pub mod process;
 pub(crate) mod worker;
 mod zone;
 

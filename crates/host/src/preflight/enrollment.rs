@@ -5,12 +5,12 @@
 use crate::fs::files;
 use crate::fs::snapshot::Snapshot;
 use std::path::{Path, PathBuf};
-use villein_agent::internal::config::enrollment::{
+use villein_agent::config::File;
+use villein_agent::config::enrollment::{
     Enrollment, KeyringOrigin, LABEL_CONFLICT, NewKey, keyring_path, snapshot_path,
 };
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::model::join_token::JoinToken;
-use villein_agent::internal::text::secrets::hide_key_as_path;
+use villein_agent::model::join_token::JoinToken;
+use villein_agent::text::secrets::hide_key_as_path;
 use villein_core::crypto::Key;
 use villein_core::snapshot::Restored;
 use xxhash_rust::xxh64::xxh64;
@@ -24,7 +24,7 @@ pub(crate) struct Resolved {
 
 impl Resolved {
     /// `Err` is the message for the operator.
-    pub(crate) fn new(file: &RawConfig, stored: Enrollment) -> Result<Resolved, String> {
+    pub(crate) fn new(file: &File, stored: Enrollment) -> Result<Resolved, String> {
         let mut resolved = Resolved { enrollment: stored, warnings: Vec::new() };
         let keyring = keyring_path(file);
         let has_keyring = keyring.as_deref().is_some_and(may_exist);
@@ -57,7 +57,7 @@ impl Resolved {
     }
 
     /// The settings that an operator would have written instead. Their seeds choose the address for `"bind": "private"`.
-    pub(crate) fn settings(&self, file: &RawConfig) -> RawConfig {
+    pub(crate) fn settings(&self, file: &File) -> File {
         let mut file = self.enrollment.apply(file);
         file.retry_join.extend(self.enrollment.seeds().map(Into::into));
         if let Some(key) = self.new_key() {
@@ -66,7 +66,7 @@ impl Resolved {
         file
     }
 
-    fn read_token(&mut self, path: &Path, file: &RawConfig, has_keyring: bool) -> Result<(), String> {
+    fn read_token(&mut self, path: &Path, file: &File, has_keyring: bool) -> Result<(), String> {
         let (enrollment, shown) = (&mut self.enrollment, path.display());
         let decode = |bytes: Vec<u8>| JoinToken::decode(&bytes).map_err(|why| format!("{shown}: {why}"));
         let read = files::read_existing(path).map_err(|why| {
@@ -117,12 +117,12 @@ impl Resolved {
 }
 
 /// Path of a file beside the snapshot.
-pub(crate) fn state_file(file: &RawConfig, extension: &str) -> Option<PathBuf> {
+pub(crate) fn state_file(file: &File, extension: &str) -> Option<PathBuf> {
     Some(snapshot_path(file)?.with_added_extension(extension))
 }
 
 /// Reads the stored enrollment. `Err` is the message for the operator.
-pub(crate) fn stored(file: &RawConfig) -> Result<Enrollment, String> {
+pub(crate) fn stored(file: &File) -> Result<Enrollment, String> {
     // An inaccessible directory is reported for the snapshot.
     let Some(path) = state_file(file, Enrollment::EXTENSION).filter(|path| path.exists()) else {
         return Ok(Enrollment::default());
@@ -139,7 +139,7 @@ fn may_exist(path: &Path) -> bool {
 }
 
 /// Whether this host has ever reached a cluster. Until then, a new token replaces a stale one.
-fn has_joined(file: &RawConfig) -> bool {
+fn has_joined(file: &File) -> bool {
     let Some(path) = snapshot_path(file) else { return false };
     let past = Restored::parse(&Snapshot::look(path).unwrap_or_default(), true);
     may_exist(&path.with_added_extension("voter"))

@@ -3,15 +3,15 @@
 //! Invariant: it only reads the kernel's state.
 
 use crate::net::floating::Kernel;
-use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::internal::config::entry::duty::address_groups;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::features::duties::guard::Obstacle;
-use villein_agent::internal::io::AddressObstacle;
-use villein_agent::internal::model::floating::{AddressGroup, KernelEvent, KernelRequest, NetworkState};
+use villein_agent::config::File;
+use villein_agent::config::diagnostic::{Diagnostic, Severity};
+use villein_agent::config::entry::duty::address_groups;
+use villein_agent::features::duties::guard::Obstacle;
+use villein_agent::io::preflight::AddressObstacle;
+use villein_agent::model::floating::{AddressGroup, KernelEvent, KernelRequest, NetworkState};
 
 /// Warns of each address that no interface can carry. The privileges of the caller do not matter.
-pub(super) fn diagnose(file: &RawConfig) -> Vec<Diagnostic> {
+pub(super) fn diagnose(file: &File) -> Vec<Diagnostic> {
     let groups = address_groups(&file.duties);
     let has_addresses = groups.iter().any(|(_, group)| !group.addresses.is_empty());
     let Some(network) = has_addresses.then(|| read(&AddressGroup::default())).flatten() else {
@@ -41,7 +41,7 @@ pub(super) fn diagnose(file: &RawConfig) -> Vec<Diagnostic> {
 }
 
 /// The duties whose addresses or routes differ from the current ones, and which this process could not hold.
-pub(super) fn obstacles(proposed: &RawConfig, current: &RawConfig) -> Vec<AddressObstacle> {
+pub(super) fn obstacles(proposed: &File, current: &File) -> Vec<AddressObstacle> {
     let current = address_groups(&current.duties);
     let mut found = Vec::new();
     for (name, group) in address_groups(&proposed.duties) {

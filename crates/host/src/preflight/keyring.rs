@@ -7,12 +7,11 @@ use super::enrollment::state_file;
 use crate::fs::files;
 use crate::fs::snapshot::Snapshot;
 use std::path::Path;
+use villein_agent::config::enrollment::{Enrollment, snapshot_path};
 use villein_agent::config::kept::kept_keys;
-use villein_agent::internal::config::enrollment::{Enrollment, snapshot_path};
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::values;
+use villein_agent::config::{File, values};
 use villein_core::crypto::Key;
-use villein_core::internal::Snapshot as SnapshotContents;
+use villein_core::snapshot::Snapshot as SnapshotContents;
 
 /// A replacement of the keyring file that the next start makes.
 #[derive(PartialEq)]
@@ -25,7 +24,7 @@ pub(crate) struct Correction<'a> {
 
 impl<'a> Correction<'a> {
     /// `None` if the keyring file stays as it is. Takes no lock, and changes no file.
-    pub(crate) fn find(file: &'a RawConfig) -> Option<Correction<'a>> {
+    pub(crate) fn find(file: &'a File) -> Option<Correction<'a>> {
         let keyring_path = file.keyring_file.as_deref()?;
         let snapshot_path = snapshot_path(file)?;
         let new_key = values::key(file).ok()??.ok()?;
@@ -45,7 +44,7 @@ impl<'a> Correction<'a> {
 }
 
 /// A lone host with a store may have given its key out in join tokens. A host with a token follows the rules for tokens.
-fn has_token_or_store(file: &RawConfig) -> bool {
+fn has_token_or_store(file: &File) -> bool {
     let extensions = ["voter", "store", Enrollment::EXTENSION];
     let mut paths = extensions.into_iter().filter_map(|extension| state_file(file, extension));
     file.join_token_file.is_some() || paths.any(|path| path.try_exists().unwrap_or(true))

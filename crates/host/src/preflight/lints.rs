@@ -1,4 +1,4 @@
-//! Adds the [lints](villein_agent::internal::config::lint) that depend on this machine.
+//! Adds the [lints](villein_agent::config::lint) that depend on this machine.
 //!
 //! The start, a reload and `validate` share them. Invariant: nothing is run or changed, and no host name is resolved.
 
@@ -12,27 +12,28 @@ use nix::unistd::Uid;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
-use villein_agent::internal::config::decoder::{Problem, decode};
-use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::internal::config::entry::exec;
-use villein_agent::internal::config::lint::command::Line;
-use villein_agent::internal::config::lint::effect::{self, Located};
-use villein_agent::internal::config::lint::{self, Flaw, Kind, Value};
-use villein_agent::internal::config::origins::Origins;
-use villein_agent::internal::config::raw::{RawConfig, RawFile};
-use villein_agent::internal::render::extras::reads_values;
-use villein_agent::internal::render::template::Template;
+use villein_agent::config::File;
+use villein_agent::config::decoder::{Problem, decode};
+use villein_agent::config::diagnostic::{Diagnostic, Severity};
+use villein_agent::config::entry::exec;
+use villein_agent::config::lint::command::Line;
+use villein_agent::config::lint::effect::{self, Located};
+use villein_agent::config::lint::{self, Flaw, Kind, Value};
+use villein_agent::config::origins::Origins;
+use villein_agent::config::raw::RawFile;
 use villein_agent::io::ConfigFile;
 use villein_agent::limits::REMARKS;
+use villein_agent::render::extras::reads_values;
+use villein_agent::render::template::Template;
 use villein_core::text::Text;
 
 /// Lints merged settings. `is_here` says that their agent runs on this machine.
-pub(super) fn of(file: &RawConfig, is_here: bool) -> Vec<Diagnostic> {
+pub(super) fn of(file: &File, is_here: bool) -> Vec<Diagnostic> {
     if !is_here {
         return lint::lint(file);
     }
     let node_name = file.node_name.clone().or_else(|| Some(machine::host_name().into()));
-    let mut found = lint::lint(&RawConfig { node_name, ..file.clone() });
+    let mut found = lint::lint(&File { node_name, ..file.clone() });
     // A mistake in the text of a check explains why its program is not found.
     let explained: BTreeSet<String> =
         found.iter().map(|one| one.key.clone()).filter(|key| lint::check::is_check(key)).collect();
@@ -42,7 +43,7 @@ pub(super) fn of(file: &RawConfig, is_here: bool) -> Vec<Diagnostic> {
 }
 
 /// Remarks for the log of an agent with these sources, each with its file and line.
-pub(crate) fn lines(files: &[ConfigFile], flags: &RawConfig) -> Vec<String> {
+pub(crate) fn lines(files: &[ConfigFile], flags: &File) -> Vec<String> {
     let decoded = files.iter().map(|file| Some((file.path.clone(), decode(&file.bytes).ok()?)));
     // A file that cannot be read has a message of its own.
     let Some(decoded) = decoded.collect::<Option<Vec<_>>>() else { return Vec::new() };
@@ -75,7 +76,7 @@ pub fn command_flaw(text: &str) -> Option<Flaw> {
     line.flaw.clone().or_else(|| Some(Flaw::new(format!("cannot run: {}", runnable::of_line(&line)?), "")))
 }
 
-fn of_machine(file: &RawConfig) -> Vec<Problem> {
+fn of_machine(file: &File) -> Vec<Problem> {
     let mut found: Vec<Problem> = lint::values(file).iter().filter_map(command).collect();
     found.extend(file.exec_user.as_ref().and_then(user).map(|flaw| flaw.at("exec.user")));
     found.extend(joins_itself(file).map(|flaw| flaw.at("retry_join")));
@@ -144,7 +145,7 @@ fn user(name: &Text) -> Option<Flaw> {
 }
 
 /// Judges an agent that keeps files, and after a restart has no way to know that there are other members.
-fn joins_itself(file: &RawConfig) -> Option<Flaw> {
+fn joins_itself(file: &File) -> Option<Flaw> {
     let has_other_way =
         file.snapshot_path.is_some() || file.discover.is_some() || !file.start_join.is_empty();
     if has_other_way || file.files.is_empty() || file.retry_join.is_empty() {

@@ -9,5 +9,5 @@ pub(crate) mod reload;
 pub(crate) mod review;
 mod runnable;
 mod tls;
-pub(crate) mod validate;
-pub(crate) mod warnings;
+pub mod validate;
+pub mod warnings;

@@ -8,15 +8,13 @@ use crate::net::bind_plan::BindPlan;
 use crate::net::interface::Interface;
 use crate::net::sinks;
 use crate::os::machine;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
-use villein_agent::config::{Family, Runtime, kept};
-use villein_agent::internal::config::entry::handler::Handler;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::values::{self as check, Given};
-use villein_agent::internal::features::handlers::events_file::is_events_file;
-use villein_agent::internal::text::secrets::hide_key_as_path;
+use std::{fs, io};
+use villein_agent::config::entry::handler::Handler;
+use villein_agent::config::values::{self as check, Given};
+use villein_agent::config::{Family, File, Runtime, kept};
+use villein_agent::features::handlers::events_file::is_events_file;
+use villein_agent::text::secrets::hide_key_as_path;
 use villein_core::config::Config as NodeConfig;
 use villein_core::crypto::Keyring;
 use villein_core::member::{Tags, WireAddr};
@@ -51,7 +49,7 @@ pub(crate) struct Prepared {
 
 /// Does the checks that come before the agent says that it starts. Remarks for the operator go to `say`. `Err` is the
 /// message for the operator.
-pub(crate) fn check_settings(file: &RawConfig, mut say: impl FnMut(&str)) -> Result<CheckedSettings, String> {
+pub(crate) fn check_settings(file: &File, mut say: impl FnMut(&str)) -> Result<CheckedSettings, String> {
     let handlers = check::handlers(file)?;
     let interface = Interface::wanted("network interface", file.interface.as_ref())?;
     let families = check::discovery(file)?;
@@ -73,7 +71,7 @@ pub(crate) fn check_settings(file: &RawConfig, mut say: impl FnMut(&str)) -> Res
 }
 
 /// Reads the tags and keyring files, and checks the settings of the node. `Err` is the message for the operator.
-pub(crate) fn prepare(file: &RawConfig, checked: &CheckedSettings) -> Result<Prepared, String> {
+pub(crate) fn prepare(file: &File, checked: &CheckedSettings) -> Result<Prepared, String> {
     let given = checked.key.as_ref();
     let host_name = machine::host_name();
     let mut lines = Vec::new();
@@ -98,7 +96,7 @@ pub(crate) fn prepare(file: &RawConfig, checked: &CheckedSettings) -> Result<Pre
 }
 
 /// Tags from the settings, or from the tags file, which need not exist yet (agent.md 13).
-fn tags(file: &RawConfig, lines: &mut Vec<(Level, String)>) -> Result<Tags, String> {
+fn tags(file: &File, lines: &mut Vec<(Level, String)>) -> Result<Tags, String> {
     let tags = check::tags(file)?;
     let Some(path) = &file.tags_file else { return Ok(tags) };
     let Some(bytes) = files::read(path).map_err(|why| format!("Failed to read tags file: {why}"))? else {
@@ -143,7 +141,7 @@ pub(super) fn keyring(
 }
 
 /// Path of the events file: the one of the settings, or else beside the snapshot.
-pub(crate) fn events_file(file: &RawConfig) -> Option<PathBuf> {
+pub(crate) fn events_file(file: &File) -> Option<PathBuf> {
     let beside = |snapshot: &PathBuf| {
         let mut path = snapshot.clone().into_os_string();
         path.push(".events");

@@ -9,16 +9,16 @@ use crate::net::interface;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use villein_agent::internal::config::decoder::{Problem, decode};
-use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::internal::config::origins::Origins;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::io::{Preflight, PreflightRequest, SettingError};
+use villein_agent::config::File;
+use villein_agent::config::decoder::{Problem, decode};
+use villein_agent::config::diagnostic::{Diagnostic, Severity};
+use villein_agent::config::origins::Origins;
 use villein_agent::io::ConfigFile;
+use villein_agent::io::preflight::{Preflight, PreflightRequest, SettingError};
 use villein_rpc::reload::{PRIVATE_COPIES, STAGED};
 
 /// `Err` is the message for the operator.
-pub(crate) fn run(request: &PreflightRequest, flags: &RawConfig) -> Result<Preflight, String> {
+pub(crate) fn run(request: &PreflightRequest, flags: &File) -> Result<Preflight, String> {
     let ConfigRead { files, passed_over } = read(request)?;
     interface::check(&files, flags)?;
 
@@ -47,12 +47,12 @@ fn read(request: &PreflightRequest) -> Result<ConfigRead, String> {
     Ok(read)
 }
 
-fn origins(files: &[ConfigFile], flags: &RawConfig) -> Option<Origins> {
+fn origins(files: &[ConfigFile], flags: &File) -> Option<Origins> {
     let decoded = files.iter().map(|file| Some((file.path.clone(), decode(&file.bytes).ok()?)));
     Some(Origins::new(decoded.collect::<Option<_>>()?, flags))
 }
 
-fn compare(origins: &Origins, current: &RawConfig, preflight: &mut Preflight) {
+fn compare(origins: &Origins, current: &File, preflight: &mut Preflight) {
     let proposed = origins.merged();
     preflight.obstacles = floating::obstacles(&proposed, current);
 
@@ -78,7 +78,7 @@ fn compare(origins: &Origins, current: &RawConfig, preflight: &mut Preflight) {
 }
 
 /// All diagnostics, each with its line for the operator if there are `origins`.
-fn findings(file: &RawConfig, origins: Option<&Origins>) -> Vec<(Diagnostic, String)> {
+fn findings(file: &File, origins: Option<&Origins>) -> Vec<(Diagnostic, String)> {
     let diagnostics = diagnose(file, true);
     let mut all = Vec::new();
     for found in diagnostics.settings {

@@ -8,11 +8,11 @@ use crate::net::interface;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::io::{Review, ReviewRequest};
+use villein_agent::config::File;
 use villein_agent::io::FileContents;
+use villein_agent::io::preflight::{Review, ReviewRequest};
 
-pub(crate) fn run(request: &ReviewRequest, flags: &RawConfig) -> Review {
+pub(crate) fn run(request: &ReviewRequest, flags: &File) -> Review {
     let paths: Vec<PathBuf> = request.paths.iter().map(|path| OsStr::from_bytes(path).into()).collect();
     // Reading a pipe would take away what its writer has meant for a reload.
     if paths.iter().any(|path| path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir())) {

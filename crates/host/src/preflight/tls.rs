@@ -3,10 +3,10 @@
 use crate::fs::path::is_below_other_user;
 use crate::net::tls_server;
 use std::path::PathBuf;
-use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::config::File;
+use villein_agent::config::diagnostic::{Diagnostic, Severity};
 
-pub(super) fn diagnose(config: &RawConfig) -> Vec<Diagnostic> {
+pub(super) fn diagnose(config: &File) -> Vec<Diagnostic> {
     let is_generated = |path: &PathBuf| config.files.iter().any(|file| file.path.as_ref() == Some(path));
 
     let mut all = Vec::new();

@@ -16,12 +16,10 @@ use crate::net::listener::{UNIX, check_place};
 use crate::net::{bind_plan, multicast, resolve, sinks};
 use crate::os::machine;
 use std::path::Path;
-use villein_agent::config::{Family, RPC_ADDR, kept};
-use villein_agent::internal::config::diagnostic::{Diagnostic, Severity, key_errors};
-use villein_agent::internal::config::entry::join;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::values as check;
-use villein_agent::internal::render::template::{self, Template};
+use villein_agent::config::diagnostic::{Diagnostic, Severity, key_errors};
+use villein_agent::config::entry::join;
+use villein_agent::config::{Family, File, RPC_ADDR, kept, values as check};
+use villein_agent::render::template::{self, Template};
 use villein_core::text::Text;
 
 /// Everything that is wrong with the settings of an agent.
@@ -34,7 +32,7 @@ pub struct Diagnostics {
 }
 
 /// Checks merged settings. With `is_here` the agent is to run on this machine, which is then checked too.
-pub fn diagnose(file: &RawConfig, is_here: bool) -> Diagnostics {
+pub fn diagnose(file: &File, is_here: bool) -> Diagnostics {
     let mut found = Diagnostics::default();
     found.settings.extend(
         unusable_peers(file).into_iter().map(|error| Diagnostic { severity: Severity::Error, ..error }),
@@ -104,7 +102,7 @@ impl Diagnostics {
     }
 
     /// Checks the join token, and returns the settings with what it adds.
-    fn check_enrollment(&mut self, file: &RawConfig) -> RawConfig {
+    fn check_enrollment(&mut self, file: &File) -> File {
         let key = if file.join_token_file.is_some() { "join_token_file" } else { "snapshot_path" };
         match stored(file).and_then(|stored| Resolved::new(file, stored)) {
             Ok(resolved) => {
@@ -122,7 +120,7 @@ impl Diagnostics {
     }
 
     /// Checks the settings alone, without the machine.
-    fn check_keys(&mut self, file: &RawConfig) {
+    fn check_keys(&mut self, file: &File) {
         let logs = file.enable_syslog == Some(true);
         let conflicts =
             check::conflicts(file).into_iter().map(|problem| Diagnostic::of(Severity::Fatal, problem));
@@ -138,7 +136,7 @@ impl Diagnostics {
     }
 
     /// Finds files that follow the cluster and cannot be written.
-    fn check_generated_files(&mut self, file: &RawConfig) {
+    fn check_generated_files(&mut self, file: &File) {
         for (index, path) in
             file.files.iter().enumerate().filter_map(|(index, spec)| Some((index, spec.path.as_ref()?)))
         {
@@ -155,7 +153,7 @@ impl Diagnostics {
     }
 
     /// Fills each template in with members that are made up.
-    fn check_templates(&mut self, file: &RawConfig) {
+    fn check_templates(&mut self, file: &File) {
         for (index, spec) in file.files.iter().enumerate() {
             let Some(path) = &spec.template else { continue };
             let about =
@@ -178,7 +176,7 @@ impl Diagnostics {
     }
 
     /// Checks the files of tags and keys, if they exist.
-    fn check_state_files(&mut self, file: &RawConfig) {
+    fn check_state_files(&mut self, file: &File) {
         if let Some(path) = &file.tags_file {
             match files::read(path) {
                 Err(why) => self.refuse("tags_file", Err(why)),
@@ -236,7 +234,7 @@ impl Diagnostics {
 }
 
 /// Finds addresses that cannot work, as far as that can be known without a name lookup.
-fn unusable_peers(file: &RawConfig) -> Vec<Diagnostic> {
+fn unusable_peers(file: &File) -> Vec<Diagnostic> {
     let joins = [("start_join", &file.start_join), ("retry_join", &file.retry_join)];
     let joins = joins.into_iter().flat_map(|(key, texts)| {
         let wrong = move |(index, text): (usize, &Text)| {
@@ -253,7 +251,7 @@ fn unusable_peers(file: &RawConfig) -> Vec<Diagnostic> {
 }
 
 /// Finds addresses of the agent itself that no machine can have.
-fn addresses(file: &RawConfig) -> Vec<Diagnostic> {
+fn addresses(file: &File) -> Vec<Diagnostic> {
     let given = [("bind", &file.bind, false), ("advertise", &file.advertise, false)];
     let rpc = file.rpc_addr.iter().map(|text| ("rpc_addr".to_owned(), text));
     let for_clients = rpc.chain(http_addresses(file)).filter_map(|(key, text)| {
@@ -276,7 +274,7 @@ fn addresses(file: &RawConfig) -> Vec<Diagnostic> {
 }
 
 /// Warns of addresses that may appear later, as that of Docker's bridge does.
-fn missing_addresses(file: &RawConfig) -> impl Iterator<Item = Diagnostic> {
+fn missing_addresses(file: &File) -> impl Iterator<Item = Diagnostic> {
     let dns = file.dns_addresses().into_iter().map(|text| ("dns_addr".to_owned(), text));
     http_addresses(file).map(|(key, text)| (key, text.to_string())).chain(dns).filter_map(|(key, text)| {
         let why = bind_plan::listening_ip(&text).ok().and(bind_plan::can_listen(&text).err())?;
@@ -289,7 +287,7 @@ fn missing_addresses(file: &RawConfig) -> impl Iterator<Item = Diagnostic> {
 }
 
 /// The elements of `http_addr` and `consul_addr`, each with its key.
-fn http_addresses(file: &RawConfig) -> impl Iterator<Item = (String, &Text)> {
+fn http_addresses(file: &File) -> impl Iterator<Item = (String, &Text)> {
     let lists = [("http_addr", &file.http_addr), ("consul_addr", &file.consul_addr)];
     lists
         .into_iter()
@@ -297,7 +295,7 @@ fn http_addresses(file: &RawConfig) -> impl Iterator<Item = (String, &Text)> {
 }
 
 /// Finds addresses that two parts of the agent would listen on.
-fn clashes(file: &RawConfig) -> Vec<Diagnostic> {
+fn clashes(file: &File) -> Vec<Diagnostic> {
     let text =
         |text: &Option<Text>, usual: &str| text.as_ref().map_or_else(|| usual.to_owned(), Text::to_string);
     let mut given = vec![
@@ -356,7 +354,7 @@ fn can_be_host(host: &str) -> Result<(), String> {
 }
 
 /// Address at which other machines reach the RPC port, as far as that can be known without a name lookup.
-fn open_rpc(file: &RawConfig) -> Option<String> {
+fn open_rpc(file: &File) -> Option<String> {
     let text = file.rpc_addr.as_ref().map_or_else(|| RPC_ADDR.to_owned(), Text::to_string);
     warnings::is_open(&text).then_some(text)
 }

@@ -8,9 +8,10 @@ use crate::net::address::HostPort;
 use crate::net::listener::UNIX;
 use std::net::IpAddr;
 use std::path::Path;
-use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::internal::config::raw::{RawConfig, Record, Slot};
-use villein_agent::internal::text::secrets::hide_key_as_path;
+use villein_agent::config::File;
+use villein_agent::config::diagnostic::{Diagnostic, Severity};
+use villein_agent::config::raw::{Record, Slot};
+use villein_agent::text::secrets::hide_key_as_path;
 use villein_core::text::Text;
 use villein_core::{character, limits};
 
@@ -18,7 +19,7 @@ use villein_core::{character, limits};
 const EXPOSED: &str = "the file is world-readable and contains a key or token that gives access to the cluster: run chmod o-r on it";
 
 /// The warning about a Consul API that listens for other hosts, and would refuse them all.
-pub(crate) fn of_consul(file: &RawConfig) -> Option<Diagnostic> {
+pub(crate) fn of_consul(file: &File) -> Option<Diagnostic> {
     let has_token = file.rpc_auth.is_some()
         || file.http_read_token.is_some()
         || file.http_register_token.is_some()
@@ -29,7 +30,7 @@ pub(crate) fn of_consul(file: &RawConfig) -> Option<Diagnostic> {
 }
 
 /// Warnings about a node with this name. `open_rpc` is the address at which other machines reach the RPC port.
-pub(crate) fn of_node(file: &RawConfig, name: &Text, open_rpc: Option<&str>) -> Vec<Diagnostic> {
+pub(crate) fn of_node(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<Diagnostic> {
     let mut warnings = Vec::new();
     let mut warn = |key: &str, reason| warnings.push(about(key, reason));
     if let Some(why) = lint_name(name) {
@@ -60,7 +61,7 @@ pub(crate) fn of_node(file: &RawConfig, name: &Text, open_rpc: Option<&str>) -> 
 }
 
 /// Warnings about a `bootstrap_expect` that cannot create a store.
-fn of_bootstrap(file: &RawConfig, encrypts: bool) -> Vec<Diagnostic> {
+fn of_bootstrap(file: &File, encrypts: bool) -> Vec<Diagnostic> {
     let Some(expected) = file.bootstrap_expect else { return Vec::new() };
     let lacks = |setting: &str, severity| {
         let reason = format!("no store is created without {setting}: give all hosts the same");
@@ -80,7 +81,7 @@ fn of_bootstrap(file: &RawConfig, encrypts: bool) -> Vec<Diagnostic> {
 }
 
 /// Warnings about the files on this machine in which the agent keeps tags and keys, and about its address.
-pub(crate) fn of_machine(file: &RawConfig) -> Vec<Diagnostic> {
+pub(crate) fn of_machine(file: &File) -> Vec<Diagnostic> {
     let state_files =
         [("tags_file", "tags", &file.tags_file), ("keyring_file", "keyring", &file.keyring_file)];
     let state_files = state_files.into_iter().filter_map(|(key, what, path)| {
@@ -95,7 +96,7 @@ pub(crate) fn of_machine(file: &RawConfig) -> Vec<Diagnostic> {
 }
 
 /// Release 0.5 let `init` succeed in the middle of the migration to encryption.
-fn store_without_encryption(file: &RawConfig) -> Option<Diagnostic> {
+fn store_without_encryption(file: &File) -> Option<Diagnostic> {
     let has_store = || state_file(file, "voter").is_some_and(|path| path.exists());
     let why = "gossip_verify_outgoing is false, so this host cannot use its cluster's store, which requires encryption. Finish the \
                migration to encryption on all hosts before they run this release, as docs/guides/upgrading.md describes";
@@ -105,7 +106,7 @@ fn store_without_encryption(file: &RawConfig) -> Option<Diagnostic> {
 
 /// Warning about a configuration file with these settings that holds a key or a token, and that every user of this host
 /// may read.
-pub fn exposed_secret(path: &Path, file: &RawConfig) -> Option<Diagnostic> {
+pub fn exposed_secret(path: &Path, file: &File) -> Option<Diagnostic> {
     let is_secret = |slot: &Slot<'_>| match slot {
         Slot::Secret(Some(secret)) => !secret.is_empty(),
         Slot::KvTokens(entries) => entries.iter().any(|entry| entry.token.is_some()),
@@ -158,14 +159,14 @@ mod tests {
 
     #[test]
     fn unenforced_encryption_warns() {
-        let open = RawConfig {
+        let open = File {
             gossip_verify_outgoing: Some(false),
             gossip_verify_incoming: Some(false),
-            ..RawConfig::default()
+            ..File::default()
         };
-        let about = |file: &RawConfig| reasons(of_node(file, &Text::from("a"), None));
+        let about = |file: &File| reasons(of_node(file, &Text::from("a"), None));
         assert_eq!(about(&open), [""; 0], "without keys there is nothing to insist on");
-        let keyed = RawConfig { encrypt_key: Some("key".into()), ..open };
+        let keyed = File { encrypt_key: Some("key".into()), ..open };
         let wanted = [
             "gossip_verify_outgoing is false: this agent sends unencrypted gossip even though it has encryption keys",
             "gossip_verify_incoming is false: this agent accepts unencrypted gossip even though it has encryption keys",

@@ -34,7 +34,7 @@ const ROUTE_GROUPS: i32 = libc::RTMGRP_IPV4_ROUTE
 
 /// Advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Announced {
+pub(crate) struct Announced {
     /// The address.
     pub ip: IpAddr,
     /// Whether no setting names it, so that another one may take its place.

@@ -11,22 +11,19 @@ use crate::fs::files;
 use crate::fs::recorder::{self, Recording};
 use crate::fs::snapshot::Snapshot;
 use crate::inbox::{Sender, inbox};
-use crate::net::routes::Peers;
 use crate::net::sinks::Sinks;
 use crate::os::clock::Clock;
 use crate::os::machine;
-use crate::run::address_watch::{self, Announced};
 use crate::run::rebind::Rebinder;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, SocketAddrV6, UdpSocket};
 use villein_agent::Agent;
 use villein_agent::config::Settings;
-use villein_agent::internal::agent::copied_files;
-use villein_agent::internal::config::setup::Setup;
+use villein_agent::config::setup::Setup;
 use villein_agent::io::Socket;
 use villein_agent::recording::{Header, RecordedConfig};
-use villein_core::internal::Snapshot as SnapshotContents;
+use villein_core::snapshot::Snapshot as SnapshotContents;
 use villein_rpc::system::os_words;
 
 /// An agent that has had no input yet, with its bound, non-blocking sockets.
@@ -141,7 +138,7 @@ impl Boot {
 
 /// Removes what a clone has of its original. After a failure, the agent tries again and reports it.
 pub(super) fn discard_copied_state(agent: &Agent, events: Option<&mut events_file::Known>) {
-    let Some(paths) = copied_files(agent) else { return };
+    let Some(paths) = agent.copied_files() else { return };
     for path in paths {
         let _ = files::remove(&path);
     }

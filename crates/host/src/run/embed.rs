@@ -24,10 +24,9 @@ use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use villein_agent::Agent;
-use villein_agent::config::HostFacts;
 use villein_agent::config::kept::kept_keys;
-use villein_agent::internal::config::setup::{RawSources, Setup};
-use villein_agent::internal::config::values;
+use villein_agent::config::setup::Setup;
+use villein_agent::config::{HostFacts, Sources, values};
 use villein_agent::io::{ProcessEnv, Socket};
 use villein_core::crypto::Keyring;
 use villein_rpc::system::os_words;
@@ -49,7 +48,7 @@ impl From<io::Error> for EmbedError {
 
 /// Starts an agent up to its first input. All that it prints goes to `log`. Also returns a non-blocking RPC connection to it.
 pub fn embed(
-    (sources, keyring): (RawSources, Option<Keyring>),
+    (sources, keyring): (Sources, Option<Keyring>),
     log: impl Write + Clone + Send + 'static,
 ) -> Result<(Boot, UnixStream), EmbedError> {
     use EmbedError::{Machine, Settings};

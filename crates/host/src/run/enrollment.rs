@@ -12,17 +12,15 @@ use crate::preflight::plan::check_snapshot;
 use std::fs::TryLockError;
 use std::path::Path;
 use std::{io, thread};
-use villein_agent::internal::config::enrollment::{
-    Discard, Enrollment, KeyringOrigin, keyring_path, snapshot_path,
-};
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::values::{keyring, keyring_text};
+use villein_agent::config::File;
+use villein_agent::config::enrollment::{Discard, Enrollment, KeyringOrigin, keyring_path, snapshot_path};
+use villein_agent::config::values::{keyring, keyring_text};
 
 /// The records of a snapshot that describe this host, and not its cluster.
 const HOST_RECORDS: [&[u8]; 3] = [b"# owner: ", b"# drained: ", b"# own-tags: "];
 
 /// Returns the enrollment for this run. `Err` is the message for the operator.
-pub(super) fn complete(file: &RawConfig) -> Result<Resolved, String> {
+pub(super) fn complete(file: &File) -> Result<Resolved, String> {
     let mut before = stored(file)?;
     if let Some((discard, path)) = before.discard.take().zip(snapshot_path(file)) {
         let (mut snapshot, known) = lock(path)?;
@@ -64,7 +62,7 @@ fn lock(path: &Path) -> Result<(Snapshot, Vec<u8>), String> {
     check_snapshot(path, &known).map(|()| (snapshot, known))
 }
 
-fn save(file: &RawConfig, enrollment: &Enrollment) -> Result<(), String> {
+fn save(file: &File, enrollment: &Enrollment) -> Result<(), String> {
     match state_file(file, Enrollment::EXTENSION) {
         Some(path) if *enrollment == Enrollment::default() => remove(&path),
         Some(path) => files::save(&path, enrollment.encode().as_bytes()),
@@ -73,7 +71,7 @@ fn save(file: &RawConfig, enrollment: &Enrollment) -> Result<(), String> {
 }
 
 /// Removes the state of the cluster, and returns what remains of the enrollment. Lease files stay, because forgetting a vote is unsafe.
-fn reset(file: &RawConfig, snapshot: &Path, enrollment: &Enrollment) -> Result<Enrollment, String> {
+fn reset(file: &File, snapshot: &Path, enrollment: &Enrollment) -> Result<Enrollment, String> {
     remove_store(&snapshot.with_added_extension("store"))?;
     for extension in ["voter", "catalog", "leaders", "standbys", "departures", "values"] {
         remove(&snapshot.with_added_extension(extension))?;

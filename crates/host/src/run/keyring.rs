@@ -7,13 +7,13 @@ use crate::fs::files;
 use crate::fs::snapshot::Snapshot;
 use crate::preflight::keyring::Correction;
 use std::path::Path;
+use villein_agent::config::File;
 use villein_agent::config::kept::kept_keys;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::values::{self, keyring_text};
+use villein_agent::config::values::{self, keyring_text};
 use villein_core::crypto::{Key, Keyring};
-use villein_core::internal::Snapshot as SnapshotContents;
 use villein_core::limits::KEYS;
 use villein_core::note::Level;
+use villein_core::snapshot::Snapshot as SnapshotContents;
 
 /// Writes a keyring file with this key. If the host has met no member, that is recorded in the snapshot, and in `known`, which
 /// holds the snapshot's bytes.
@@ -39,7 +39,7 @@ pub(super) fn create(
 }
 
 /// Takes a corrected `encrypt_key`, and returns the line for the log. After a failure, the agent starts with the old key.
-pub(super) fn correct(file: &RawConfig) -> Option<(Level, String)> {
+pub(super) fn correct(file: &File) -> Option<(Level, String)> {
     let correction = Correction::find(file)?;
     let shown = correction.keyring_path.display();
     let backup = correction.keyring_path.with_added_extension("replaced");
@@ -60,7 +60,7 @@ pub(super) fn correct(file: &RawConfig) -> Option<(Level, String)> {
     })
 }
 
-fn replace(correction: &Correction<'_>, backup: &Path, file: &RawConfig) -> Result<(), String> {
+fn replace(correction: &Correction<'_>, backup: &Path, file: &File) -> Result<(), String> {
     // The previous agent may have met a member, or changed its keys, until it released the lock.
     let (mut snapshot, mut known) = Snapshot::open(correction.snapshot_path)?;
     if Correction::find(file).as_ref() != Some(correction) {
@@ -104,11 +104,11 @@ mod tests {
     }
 
     fn restart(dir: &TempDir, byte: u8) -> Option<Level> {
-        let file = RawConfig {
+        let file = File {
             encrypt_key: Some(key(byte).to_base64().as_str().into()),
             keyring_file: Some(dir.at("keyring")),
             snapshot_path: Some(dir.at("snapshot")),
-            ..RawConfig::default()
+            ..File::default()
         };
         correct(&file).map(|(level, _)| level)
     }

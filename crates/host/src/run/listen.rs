@@ -12,8 +12,7 @@ use crate::preflight::plan::FAILED;
 use crate::run::rebind::{Optional, Rebinder, Taken};
 use std::collections::BTreeSet;
 use std::io;
-use villein_agent::config::{Family, RPC_ADDR};
-use villein_agent::internal::config::raw::RawConfig;
+use villein_agent::config::{Family, File, RPC_ADDR};
 use villein_core::note::Level;
 use villein_core::text::Text;
 
@@ -104,7 +103,7 @@ impl Extra {
 /// Opens all sockets, the RPC port first: if it is taken, the start fails before it has disturbed any cluster
 /// (agent.md 20.2). A cluster is worth more than its page or its names, so their ports may come later.
 pub(super) fn open(
-    file: &RawConfig,
+    file: &File,
     place: &BindPlan,
     families: Option<&[Family]>,
     inherited: Inherited,
@@ -158,7 +157,7 @@ pub(super) fn open(
 fn open_all(
     addrs: &[Text],
     (port, name, key): (Optional, &str, &str),
-    file: &RawConfig,
+    file: &File,
     tls: &mut Vec<TlsSocket>,
     taken: &mut Vec<Taken>,
 ) -> Result<Vec<Clients>, String> {

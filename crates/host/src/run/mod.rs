@@ -3,13 +3,13 @@
 pub(crate) mod address_watch;
 pub mod boot;
 pub(crate) mod connections;
-pub(crate) mod embed;
+pub mod embed;
 mod enrollment;
 mod handshakes;
 mod keyring;
 mod listen;
 mod process_env;
 mod rebind;
-pub(crate) mod restart;
+pub mod restart;
 pub mod serve;
 pub mod start;

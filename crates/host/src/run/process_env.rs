@@ -9,12 +9,11 @@ use crate::fs::path::{Dir, Entry};
 use crate::os::process;
 use percent_encoding::percent_encode_byte;
 use std::ffi::{OsStr, OsString};
-use std::fs;
-use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
-use villein_agent::internal::config::enrollment::may_have_store;
-use villein_agent::internal::config::raw::RawConfig;
+use std::{fs, io};
+use villein_agent::config::File;
+use villein_agent::config::enrollment::may_have_store;
 use villein_agent::io::{ProcessEnv, Service};
 use villein_core::text::Text;
 use xxhash_rust::xxh64::xxh64;
@@ -33,7 +32,7 @@ const CARRIERS: [&str; 5] = ["tini", "docker-init", "podman-init", "catatonit", 
 
 /// Finds out the environment of this process, which runs the agent `name` with these settings. The text warns if there
 /// can be no files in the run directory.
-pub(crate) fn find(file: &RawConfig, name: &Text) -> (ProcessEnv, Option<String>) {
+pub(crate) fn find(file: &File, name: &Text) -> (ProcessEnv, Option<String>) {
     let (run_files, warning) = match run_files(file, name) {
         Ok(files) => (files, None),
         Err(_) if !needs_run_files(file) => (Text::default(), None),
@@ -54,7 +53,7 @@ pub(crate) fn find(file: &RawConfig, name: &Text) -> (ProcessEnv, Option<String>
 }
 
 /// Voters and duties need run files, and registrations use a directory that was named if there is no snapshot.
-fn needs_run_files(file: &RawConfig) -> bool {
+fn needs_run_files(file: &File) -> bool {
     !file.lease_voters.is_empty()
         || !file.duties.is_empty()
         || (file.run_dir.is_some() && file.snapshot_path.is_none())
@@ -62,7 +61,7 @@ fn needs_run_files(file: &RawConfig) -> bool {
 
 /// Beginning of the paths of this agent's files in the run directory; empty if it has none. With a store, an agent may
 /// become a voter or get duties while it runs.
-fn run_files(file: &RawConfig, name: &Text) -> Result<Text, String> {
+fn run_files(file: &File, name: &Text) -> Result<Text, String> {
     if !needs_run_files(file) && !may_have_store(file) {
         return Ok(Text::default());
     }
@@ -72,7 +71,7 @@ fn run_files(file: &RawConfig, name: &Text) -> Result<Text, String> {
 }
 
 /// The run directory. It need not exist.
-fn run_dir(file: &RawConfig) -> PathBuf {
+fn run_dir(file: &File) -> PathBuf {
     let made = || {
         let dirs = std::env::var_os(RUN_DIRS)?;
         std::env::split_paths(&dirs).next().filter(|dir| dir.is_absolute())
@@ -96,7 +95,7 @@ fn open(dir: &Path) -> Result<(), String> {
 
 /// Beginning of the names of this agent's files. The next agent with the same settings has the same one, and no other
 /// agent of this machine: those in other network namespaces may have the same names and addresses.
-fn own_name(file: &RawConfig, name: &Text) -> OsString {
+fn own_name(file: &File, name: &Text) -> OsString {
     let path = |path: &Option<PathBuf>| {
         let path = path.as_ref().and_then(|path| std::path::absolute(path).ok()).unwrap_or_default();
         path.into_os_string().into_vec()
@@ -184,20 +183,19 @@ mod tests {
 
     #[test]
     fn agents_have_distinct_files() {
-        let name =
-            |file: RawConfig, name: &str| own_name(&file, &name.into()).into_string().expect("it is plain");
-        let plain = name(RawConfig::default(), "web1");
+        let name = |file: File, name: &str| own_name(&file, &name.into()).into_string().expect("it is plain");
+        let plain = name(File::default(), "web1");
         assert!(plain.starts_with("web1-") && plain.len() == 21, "{plain}");
-        assert_eq!(name(RawConfig::default(), "web1"), plain);
+        assert_eq!(name(File::default(), "web1"), plain);
         let others = [
-            name(RawConfig::default(), "web2"),
-            name(RawConfig { bind: Some("127.0.0.2".into()), ..RawConfig::default() }, "web1"),
-            name(RawConfig { rpc_addr: Some("127.0.0.2:7373".into()), ..RawConfig::default() }, "web1"),
-            name(RawConfig { snapshot_path: Some("s".into()), ..RawConfig::default() }, "web1"),
+            name(File::default(), "web2"),
+            name(File { bind: Some("127.0.0.2".into()), ..File::default() }, "web1"),
+            name(File { rpc_addr: Some("127.0.0.2:7373".into()), ..File::default() }, "web1"),
+            name(File { snapshot_path: Some("s".into()), ..File::default() }, "web1"),
         ];
         assert!(others.iter().all(|other| *other != plain), "{others:?}");
-        assert!(name(RawConfig::default(), "../a b").starts_with("%2E.%2Fa%20b-"));
-        assert!(name(RawConfig::default(), &"ü".repeat(300)).len() < 80);
+        assert!(name(File::default(), "../a b").starts_with("%2E.%2Fa%20b-"));
+        assert!(name(File::default(), &"ü".repeat(300)).len() < 80);
     }
 
     #[test]

@@ -34,7 +34,7 @@ use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Instant;
-use villein_agent::internal::api::CONSUL_CONN;
+use villein_agent::api::consul::CONSUL_CONN;
 use villein_agent::io::{Caller, Conn, Socket};
 use villein_core::mdns::Via;
 use villein_rpc::system::os_words;

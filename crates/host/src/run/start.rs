@@ -2,7 +2,7 @@
 //!
 //! Decides the order of the start and the messages when it fails. `plan` checks everything that can be checked without
 //! other programs noticing it; `validate` runs the same checks. The meaning of settings is decided in
-//! [`villein_agent::internal::config::values`]. Invariant: nothing is announced to others before the sockets for gossip and RPC and
+//! [`villein_agent::config::values`]. Invariant: nothing is announced to others before the sockets for gossip and RPC and
 //! all files are open.
 
 use crate::children::events_file::Known;
@@ -29,18 +29,16 @@ use crate::run::{enrollment, keyring, process_env, restart};
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::Path;
-use villein_agent::config::{File, HostFacts, LogFormat, Runtime, Sources};
-use villein_agent::internal::config::decoder::decode;
-use villein_agent::internal::config::entry::handler::Handler;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::setup::{RawSources, Setup};
-use villein_agent::internal::config::values as check;
-use villein_agent::internal::text::escape;
+use villein_agent::config::decoder::decode;
+use villein_agent::config::entry::handler::Handler;
+use villein_agent::config::setup::Setup;
+use villein_agent::config::{File, HostFacts, LogFormat, Runtime, Sources, values as check};
 use villein_agent::io::ConfigFile;
 use villein_agent::recording::RecordedConfig;
+use villein_agent::text::escape;
 use villein_core::crypto::Keyring;
-use villein_core::internal::Snapshot as SnapshotContents;
 use villein_core::note::Level;
+use villein_core::snapshot::Snapshot as SnapshotContents;
 use villein_core::text::Text;
 use villein_rpc::system::os_words;
 
@@ -123,8 +121,8 @@ pub fn start<L>(
 
 /// Goes on with a start whose files are read. `file_warnings` are the warnings about them, and `file` includes the enrollment.
 fn start_with<L>(
-    sources: RawSources,
-    file: &RawConfig,
+    sources: Sources,
+    file: &File,
     file_warnings: Vec<String>,
     inherited: Inherited,
     console: &mut Console,
@@ -196,7 +194,7 @@ fn start_with<L>(
 }
 
 /// Reads the tags and the keys, after a corrected `encrypt_key` has replaced the keyring file.
-fn correct_and_prepare(file: &RawConfig, checked: &CheckedSettings) -> Result<Prepared, String> {
+fn correct_and_prepare(file: &File, checked: &CheckedSettings) -> Result<Prepared, String> {
     let correction = keyring::correct(file);
     let mut prepared = prepare(file, checked)?;
     prepared.lines.extend(correction);
@@ -213,7 +211,7 @@ fn follow_address(boot: &Boot, place: &BindPlan, (ip, port): (IpAddr, u16)) {
 }
 
 /// Reads the configuration files, and stores the merged settings. Returns warnings and lints for the log.
-fn read(sources: &mut RawSources, console: &mut Console) -> Result<(Vec<String>, Vec<String>), String> {
+fn read(sources: &mut Sources, console: &mut Console) -> Result<(Vec<String>, Vec<String>), String> {
     let ConfigRead { files, passed_over } = files::read_config(&sources.paths)?;
     console.format = check::log_format_of_start(&files, &sources.flags);
     let mut warnings = sources.read(&files)?;
@@ -228,7 +226,7 @@ fn read(sources: &mut RawSources, console: &mut Console) -> Result<(Vec<String>,
 }
 
 /// Receivers of metrics and of the agent's state.
-fn sinks(file: &RawConfig) -> Sinks {
+fn sinks(file: &File) -> Sinks {
     let text = |addr: &Option<Text>| addr.as_ref().map(Text::to_string);
     Sinks {
         statsd: text(&file.statsd_addr),
@@ -239,7 +237,7 @@ fn sinks(file: &RawConfig) -> Sinks {
 
 /// Makes the keyring file, which may add a record to the snapshot and to its bytes in `known`.
 fn save_keys(
-    file: &RawConfig,
+    file: &File,
     keys: &Keyring,
     snapshot: Option<&mut Snapshot>,
     known: &mut Vec<u8>,
@@ -251,7 +249,7 @@ fn save_keys(
 
 /// Opens and reads the snapshot, before any port is open. A large one takes seconds, and others wait for a port that refuses
 /// them but give up one that is silent.
-pub(super) fn snapshot(file: &RawConfig) -> Result<(Option<Snapshot>, Vec<u8>, SnapshotContents), String> {
+pub(super) fn snapshot(file: &File) -> Result<(Option<Snapshot>, Vec<u8>, SnapshotContents), String> {
     let Some(path) = &file.snapshot_path else { return Ok((None, Vec::new(), SnapshotContents::default())) };
     let opened = Snapshot::open(path)
         .and_then(|(snapshot, known)| check_snapshot(path, &known).map(|()| (snapshot, known)));
@@ -263,7 +261,7 @@ pub(super) fn snapshot(file: &RawConfig) -> Result<(Option<Snapshot>, Vec<u8>, S
 
 /// Opens and reads the events file. If it cannot be written, the agent starts with a warning; only a file that was asked
 /// for must be fit to be one.
-fn events(file: &RawConfig, handlers: &[Handler]) -> Result<(Option<Known>, Option<String>), String> {
+fn events(file: &File, handlers: &[Handler]) -> Result<(Option<Known>, Option<String>), String> {
     let Some(path) = events_file(file) else { return Ok((None, None)) };
     let opened = Known::open(&path).and_then(|events| {
         check_events(&path, &events.content)?;
@@ -283,7 +281,7 @@ fn events(file: &RawConfig, handlers: &[Handler]) -> Result<(Option<Known>, Opti
 
 /// Creates the file of the recording. This comes after everything that can fail, so that an agent that does not start
 /// replaces no earlier recording. Also returns a line for the log.
-fn recording(file: &RawConfig) -> Result<Option<(Recording, String)>, String> {
+fn recording(file: &File) -> Result<Option<(Recording, String)>, String> {
     let Some(path) = &file.record else { return Ok(None) };
     let limit =
         file.record_limit.and_then(|limit| u64::try_from(limit).ok()).unwrap_or(recorder::DEFAULT_MIB);

@@ -1,6 +1,6 @@
 //! The connections of this runtime pass the checks of `villein-host`. The system tier runs the rest of that suite.
 
-use villein_host::internal::testing::alone;
+use villein_host::os::alone::alone;
 use villein_rt_smol::{Smol, block_on};
 
 #[test]

@@ -3,7 +3,7 @@
 #[path = "../../examples/embed.rs"]
 mod embed;
 
-use villein_host::internal::testing::alone;
+use villein_host::os::alone::alone;
 
 #[test]
 fn embed_example_runs() {

@@ -4,7 +4,7 @@
 use nix::sys::resource::{Resource, getrlimit, rlim_t, setrlimit};
 use std::fs;
 use std::future::ready;
-use villein_host::internal::testing::alone;
+use villein_host::os::alone::alone;
 use villein_rt_smol::block_on;
 
 /// Size of the memory that this process has mapped, in bytes.

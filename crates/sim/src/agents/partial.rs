@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use villein_core::rng::Rng;
 use villein_core::time::Duration;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 pub enum Partial {

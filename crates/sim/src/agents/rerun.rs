@@ -9,7 +9,7 @@ use crate::campaign::Verdict;
 use crate::say;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// Runs the plan in a file, or all plans in a directory, and returns whether every rule held.
 pub(super) fn check(path: &Path, options: &Options, is_traced: bool) -> bool {

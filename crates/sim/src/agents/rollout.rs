@@ -9,9 +9,9 @@ use super::site::SiteWorld;
 use crate::network::HostId;
 use crate::report::numbers::count;
 use crate::seed::Seed;
-use villein_agent::internal::client::exec::Pace;
+use villein_agent::client::exec::Pace;
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 const BALANCERS: usize = 2;
 

@@ -14,7 +14,7 @@ use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time between two checks of the rules.
 pub(super) const LOOK: Duration = Duration::from_millis(100);

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 use villein_agent::io::ConfigFile;
 use villein_rpc::Decoder;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Keys of settings, as in `exec.allow`, and names of commands.
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use crate::network::HostId;
 use std::collections::HashMap;
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Agreement {

@@ -2,7 +2,7 @@
 
 use super::{Change, Checker, Scene, Verdict};
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Authority {

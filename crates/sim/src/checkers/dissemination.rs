@@ -12,7 +12,7 @@ use villein_core::io::Action;
 use villein_core::member::Event;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Dissemination {

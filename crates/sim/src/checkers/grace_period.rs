@@ -9,7 +9,7 @@ use crate::world::{Deed, Sight};
 use villein_core::member::State;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time for which a host must refuse everything before its process counts as gone.
 const REFUSAL: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use villein_core::io::Action;
 use villein_core::member::{Event, Member, MemberEventKind, Tags};
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Address of a member, and its tags.
 type Place = (SocketAddr, Tags);

@@ -5,7 +5,7 @@ use crate::world::Sight;
 use villein_core::io::Action;
 use villein_core::member::Event;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Identity of an event: Lamport time, name and payload.
 pub(super) type Identity = (u64, Text, Option<Box<[u8]>>);

@@ -7,14 +7,13 @@
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::network::HostId;
 use crate::world::{Deed, Sight};
-use villein_core::Node;
 use villein_core::command::{Command, CommandId, QueryParams, Reply};
 use villein_core::expression::{Allowance, Extent};
 use villein_core::io::Action;
-use villein_core::limits;
 use villein_core::member::{Event, QueryKey};
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_core::{Node, limits};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Queries {

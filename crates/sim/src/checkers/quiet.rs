@@ -13,7 +13,7 @@ use villein_core::io::Action;
 use villein_core::limits;
 use villein_core::note::Note;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Length of the windows in which inputs and packets are counted.
 const WINDOW: Duration = Duration::from_secs(20);

@@ -3,9 +3,9 @@
 
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::world::Sight;
-use villein_core::internal::Snapshot;
 use villein_core::io::Action;
 use villein_core::member::Event;
+use villein_core::snapshot::Snapshot;
 use villein_core::wire::message::UserEvent;
 
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use villein_core::command::Outage;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 #[derive(Debug, Default)]
 pub(super) struct Restarts {

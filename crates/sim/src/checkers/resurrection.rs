@@ -4,7 +4,7 @@
 use super::{Change, Checker, PerHost, Scene, Verdict};
 use crate::world::Sight;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Resurrection {

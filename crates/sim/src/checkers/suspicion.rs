@@ -14,7 +14,7 @@ use villein_core::member::State;
 use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Suspicions {

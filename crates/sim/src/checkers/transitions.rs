@@ -11,7 +11,7 @@ use villein_core::io::Action;
 use villein_core::note::Note;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Transitions {

@@ -6,10 +6,10 @@
 use super::{Progress, SEPARATOR, pieces, twins};
 use crate::containers::{self, Labels};
 use std::collections::VecDeque;
-use villein_agent::internal::model::service::State;
-use villein_agent::internal::model::service::endpoint::Endpoint;
-use villein_agent::internal::records::catalog_file::decode;
-use villein_core::internal::catalog::{Action, Catalog, Input, List, Lists, Peer, RequestId, Role, Size};
+use villein_agent::model::service::State;
+use villein_agent::model::service::endpoint::Endpoint;
+use villein_agent::records::catalog_file::decode;
+use villein_core::catalog::{Action, Catalog, Input, List, Lists, Peer, RequestId, Role, Size};
 use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
 

@@ -2,21 +2,19 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
-use villein_agent::config::File;
+use villein_agent::api::consul::translate::translate;
+use villein_agent::config::decoder::{DecodeError, Problem, decode};
+use villein_agent::config::enrollment::Enrollment;
+use villein_agent::config::entry::handler::{EventFilter, Handler, HandlerSpec};
 use villein_agent::config::kept::{kept_keys, kept_tags};
-use villein_agent::internal::api::translate;
-use villein_agent::internal::config::decoder::{DecodeError, Problem, decode};
-use villein_agent::internal::config::enrollment::Enrollment;
-use villein_agent::internal::config::entry::handler::{EventFilter, Handler, HandlerSpec};
-use villein_agent::internal::config::lint;
-use villein_agent::internal::config::lint::command::{Line, quoted};
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::setup::Setup;
-use villein_agent::internal::config::values::{self, conflicts, keyring_text, problems};
-use villein_agent::internal::io::{Aliases, Input};
-use villein_agent::internal::model::floating::{Address, Route};
-use villein_agent::internal::model::join_token::JoinToken;
-use villein_agent::io::{ConfigFile, Signal};
+use villein_agent::config::lint::command::{Line, quoted};
+use villein_agent::config::setup::Setup;
+use villein_agent::config::values::{self, conflicts, keyring_text, problems};
+use villein_agent::config::{File, lint};
+use villein_agent::io::probe::Aliases;
+use villein_agent::io::{ConfigFile, Input, Signal};
+use villein_agent::model::floating::{Address, Route};
+use villein_agent::model::join_token::JoinToken;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 
@@ -43,8 +41,8 @@ pub fn config(bytes: &[u8]) {
         }
     };
     decoded.mistakes.iter().chain(&decoded.warnings).for_each(check);
-    let merged = RawConfig::merged([decoded.file.clone()], &RawConfig::default());
-    assert_eq!(RawConfig::merged([merged.clone()], &RawConfig::default()), merged);
+    let merged = File::merged([decoded.file.clone()], &File::default());
+    assert_eq!(File::merged([merged.clone()], &File::default()), merged);
     for problem in problems(&merged)
         .into_iter()
         .chain(conflicts(&merged))
@@ -54,7 +52,7 @@ pub fn config(bytes: &[u8]) {
     }
     let twice = ["a", "b"].map(|path| (path.to_owned(), decoded.clone()));
     for files in [&twice[..1], &twice[..]] {
-        for found in lint::effect::lint(files, &RawConfig::default()) {
+        for found in lint::effect::lint(files, &File::default()) {
             check(&found.diagnostic.into());
         }
     }
@@ -86,7 +84,7 @@ fn check_value(text: &str) {
     }
     assert!(lint::name::names(text).iter().all(|name| !name.is_empty()));
     for port in [None, Some(8080)] {
-        let flaw = |text: &str| villein_agent::internal::config::lint::check::flaw(text, port);
+        let flaw = |text: &str| villein_agent::config::lint::check::flaw(text, port);
         let meant = flaw(text)
             .and_then(|flaw| serde_json::from_str::<String>(flaw.remedy.strip_prefix("write ")?).ok());
         assert_eq!(meant.and_then(|meant| flaw(&meant)), None);

@@ -8,14 +8,13 @@ use super::{SEPARATOR, catalog, pieces, twins};
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 use villein_agent::config::File;
-use villein_agent::internal::io::Input;
-use villein_agent::internal::model::service::endpoint::Endpoint;
-use villein_agent::io::{Conn, ConnEvent, FileContents};
+use villein_agent::io::{Conn, ConnEvent, FileContents, Input};
+use villein_agent::model::service::endpoint::Endpoint;
 use villein_core::config::Config as NodeConfig;
 use villein_core::member::WireAddr;
 use villein_core::note::Level;
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Kinds of pieces: the body of an answer to the open request, a whole response, a part of one, and a line of events.
 const BODY: u8 = 0;

@@ -2,15 +2,15 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
-use villein_agent::internal::features::duties::standbys;
-use villein_agent::internal::features::files::{verdicts, wanted_services};
-use villein_agent::internal::features::handlers::events_file;
-use villein_agent::internal::io::Input;
-use villein_agent::internal::model::{alerts, leaders, marker, trailer};
-use villein_agent::internal::records::{catch_up, departures, history_file};
-use villein_agent::internal::text::colours::Colours;
-use villein_agent::internal::text::escape;
-use villein_agent::io::{ChildId, Process};
+use villein_agent::features::duties::standbys;
+use villein_agent::features::files::{verdicts, wanted_services};
+use villein_agent::features::handlers::events_file;
+use villein_agent::io::{ChildId, Input, Process};
+use villein_agent::model::peer::trailer;
+use villein_agent::model::{alerts, leaders, marker};
+use villein_agent::records::{catch_up, departures, history_file};
+use villein_agent::text::colours::Colours;
+use villein_agent::text::escape;
 use villein_core::time::Duration;
 
 /// Checks that an agent bears the file, comes to the end of all that it asks for, and leaves a file that says nothing.

@@ -8,5 +8,5 @@ pub(super) const SEEDS: [&str; 3] = [
 
 /// Checks that any text is refused in one line, or selects the opposite of its negation.
 pub fn filters(bytes: &[u8]) {
-    villein_agent::internal::api::verify_filter(bytes);
+    villein_agent::api::consul::verify_filter(bytes);
 }

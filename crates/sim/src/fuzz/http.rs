@@ -5,12 +5,11 @@
 use super::isolated::{self, IsolatedAgent};
 use super::{SEPARATOR, pieces, twins};
 use std::net::{Ipv4Addr, SocketAddr};
+use villein_agent::api::consul::CONSUL_CONN;
 use villein_agent::config::Settings;
-use villein_agent::internal::api::CONSUL_CONN;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Conn, ConnEvent};
+use villein_agent::io::{Conn, ConnEvent, Input};
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Seconds that pass before a piece arrives.
 const PAUSES: [u64; 4] = [0, 0, 5, 70];

@@ -8,22 +8,20 @@ use super::Progress;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use villein_agent::Agent;
+use villein_agent::config::entry::handler::Handler;
+use villein_agent::config::setup::Setup;
 use villein_agent::config::{File, HostFacts, Machine, Settings};
-use villein_agent::internal::agent::lists;
-use villein_agent::internal::config::entry::handler::Handler;
-use villein_agent::internal::config::setup::Setup;
-use villein_agent::internal::io::{Action, Input, SyncTarget};
 use villein_agent::io::{
-    ChildId, ChildStatus, Clock, ConfigFile, Conn, ConnEvent, ConnOp, FileContents, FileId, FileOp, KeepOp,
-    Outbox, Probe, ResolveId, SaveId, Socket,
+    Action, ChildId, ChildStatus, Clock, ConfigFile, Conn, ConnEvent, ConnOp, FileContents, FileId, FileOp,
+    Input, KeepOp, Outbox, Probe, ResolveId, SaveId, Socket, SyncTarget,
 };
+use villein_core::catalog::Instance;
 use villein_core::config::Config as NodeConfig;
-use villein_core::internal::Snapshot;
-use villein_core::internal::catalog::Instance;
 use villein_core::limits;
 use villein_core::note::Level;
+use villein_core::snapshot::Snapshot;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 pub(super) struct IsolatedAgent {
     agent: Agent,
@@ -135,7 +133,7 @@ impl IsolatedAgent {
 
     /// The instances that the agent announces in the catalog.
     pub(super) fn announced(&self) -> &[Instance] {
-        lists(&self.agent).get(self.agent.node().name()).map_or(&[], |list| list.instances())
+        self.agent.lists().get(self.agent.node().name()).map_or(&[], |list| list.instances())
     }
 
     /// Gives an input to the agent, and then the answers to the actions that follow from it.

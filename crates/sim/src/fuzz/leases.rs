@@ -1,7 +1,7 @@
 //! Messages about leases, as any member may send them to a voter that also holds a lease.
 
 use super::pieces;
-use villein_core::internal::election::{self, Bid, Election, Role};
+use villein_core::election::{self, Bid, Election, Role};
 use villein_core::lease::{Action, Input, Leases, Message, Past, TIMES, Terms, Want};
 use villein_core::limits::{LEASE_ENDS_IN, LEASE_PLACES};
 use villein_core::text::Text;

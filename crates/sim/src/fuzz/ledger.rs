@@ -10,7 +10,7 @@ use villein_core::io::Action;
 use villein_core::member::Event;
 use villein_core::note::Note;
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Notes of a node that cannot read the messages of another, or whose messages the other cannot read.
 const COMPLAINTS: [&str; 5] =

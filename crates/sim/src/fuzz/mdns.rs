@@ -4,7 +4,7 @@
 
 use super::{Progress, pieces};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use villein_agent::internal::model::floating::neighbour::{is_reply, parse_advertisement, parse_arp};
+use villein_agent::model::floating::neighbour::{is_reply, parse_advertisement, parse_arp};
 use villein_core::limits;
 use villein_core::mdns::{Action, Config, GROUP_V4, Input, Mdns, Via};
 use villein_core::time::{Duration, Instant};

@@ -57,19 +57,16 @@ pub use snapshot::snapshot;
 pub use store::store;
 pub use streams::streams;
 pub use templates::templates;
-pub use villein_core::internal::fuzz::canary;
+pub use villein_core::wire::fuzz::canary;
 #[cfg(feature = "netlink")]
-#[doc(hidden)]
-pub use villein_host::internal::testing::grpc::check as grpc;
+pub use villein_host::children::grpc::fuzz::check as grpc;
 #[cfg(feature = "netlink")]
-#[doc(hidden)]
-pub use villein_host::internal::testing::mounts::check as mounts;
+pub use villein_host::net::netlink::fuzz::check as netlink;
 #[cfg(feature = "netlink")]
-#[doc(hidden)]
-pub use villein_host::internal::testing::netlink::check as netlink;
+pub use villein_host::os::mount_table::check as mounts;
 
-use villein_core::internal::fuzz::{native_decoder, serf_decoder};
 use villein_core::time::Instant;
+use villein_core::wire::fuzz::{native_decoder, serf_decoder};
 
 /// Name of a target, and its function.
 pub type Target = (&'static str, fn(&[u8]));

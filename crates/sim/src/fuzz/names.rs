@@ -6,9 +6,8 @@
 use super::isolated::{self, IsolatedAgent};
 use super::{pieces, twins};
 use villein_agent::config::Settings;
-use villein_agent::internal::io::Input;
-use villein_agent::internal::model::domain::Domain;
-use villein_agent::io::{Conn, ConnEvent, Socket};
+use villein_agent::io::{Conn, ConnEvent, Input, Socket};
+use villein_agent::model::domain::Domain;
 use villein_core::config::Config as NodeConfig;
 use villein_core::time::Duration;
 

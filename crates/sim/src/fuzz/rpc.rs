@@ -5,13 +5,12 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Caller, Conn, ConnEvent};
+use villein_agent::io::{Caller, Conn, ConnEvent, Input};
 use villein_core::time::Duration;
 use villein_rpc::framing::Limits;
 use villein_rpc::request::{Handshake, Stream};
 use villein_rpc::{Decoder, FrameError, Objects, Request, RequestHeader, ResponseHeader};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Client that follows the protocol, and client that sends the fuzzed bytes.
 const HONEST: u64 = 1;

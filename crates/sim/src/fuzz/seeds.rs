@@ -2,12 +2,11 @@
 //! in the format that each target expects.
 
 use super::{SEPARATOR, catalog, compose, docker, encrypted_values, filters, hcl, http, leases, signatures};
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 use villein_agent::config::File;
-use villein_agent::internal::config::decoder::decode;
-use villein_agent::internal::config::raw::Record;
+use villein_agent::config::decoder::decode;
+use villein_agent::config::raw::Record;
 use villein_core::lease::{self, Ask, Letter, Request};
 use villein_core::member::Versions;
 use villein_core::rng::Rng;
@@ -71,13 +70,11 @@ pub fn seeds(crates: &Path) -> io::Result<Vec<Seed>> {
     seeds.extend(http::seeds().into_iter().map(|bytes| ("http", bytes)));
     seeds.extend(signatures::seeds().into_iter().map(|bytes| ("signatures", bytes)));
     #[cfg(feature = "netlink")]
-    seeds.push(("grpc", villein_host::internal::testing::grpc::seed()));
+    seeds.push(("grpc", villein_host::children::grpc::fuzz::seed()));
     #[cfg(feature = "netlink")]
-    seeds.push(("mounts", villein_host::internal::testing::mounts::SAMPLE.to_vec()));
+    seeds.push(("mounts", villein_host::os::mount_table::SAMPLE.to_vec()));
     #[cfg(feature = "netlink")]
-    seeds.extend(
-        villein_host::internal::testing::netlink::seeds().into_iter().map(|bytes| ("netlink", bytes)),
-    );
+    seeds.extend(villein_host::net::netlink::fuzz::seeds().into_iter().map(|bytes| ("netlink", bytes)));
     #[cfg(feature = "store")]
     {
         let voter_file = fs::read(crates.join("core/src/store/golden.voter"))?;

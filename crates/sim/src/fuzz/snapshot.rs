@@ -6,7 +6,7 @@ use super::twins::{NAME, Twins, addr, settings};
 use villein_core::config::Config;
 use villein_core::snapshot::Restored;
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Checks that the node starts and works, and that it keeps the valid part of the snapshot.
 pub fn snapshot(bytes: &[u8]) {

@@ -3,15 +3,15 @@
 //! Packets are only decoded. The engine trusts its peers and asserts, which is why it has a process of its own.
 
 use super::{Progress, SEPARATOR, pieces};
-use villein_agent::internal::features::cached_values;
-use villein_core::internal::store::{
+use villein_agent::features::files::values as cached_values;
+use villein_core::lease::Past;
+use villein_core::store::{
     Action, Body, Config, Envelope, Frames, HostReport, Input, LeaseStatus, Link, ListVersion, Local, LogId,
     Open, Part, Phase, Poll, Role, Seat, Stored, ToAgent, ToReplica, VoterList, encode, frame, kv,
     resume_leases,
 };
-use villein_core::lease::Past;
 use villein_core::time::{Duration, Instant};
-use villein_store::internal::{self as log, DiskOp, Packet, Replica};
+use villein_store::{self as log, DiskOp, Packet, Replica};
 use xxhash_rust::xxh64::xxh64;
 
 const MAGIC: &[u8] = b"villein voter 1\n";
@@ -225,7 +225,7 @@ pub(super) fn seeds(voter_file: &[u8], log: &[u8]) -> Vec<Vec<u8>> {
     let list = stored.list.clone().expect("it has a list");
     let piece = |how: u8, bytes: &[u8]| [&[how], bytes].concat();
     let bodies = [
-        Body::List(list.clone(), villein_core::internal::store::Leadership::Held(Box::default())),
+        Body::List(list.clone(), villein_core::store::Leadership::Held(Box::default())),
         Body::Poll(Poll { invites: true, keeps: false }),
         Body::Part(Part { message: 1, index: 0, count: 2, bytes: "part".into() }),
         Body::ReportRequest(1),

@@ -8,8 +8,7 @@
 pub(crate) mod guard;
 
 use crate::host::Drift;
-use villein_core::internal::lease::{grant_end, grants_free_slots};
-use villein_core::lease::Leases;
+use villein_core::lease::{Leases, grant_end, grants_free_slots};
 use villein_core::time::{Duration, Instant};
 
 /// A lease on the slowest clock ends exactly with its grant on the fastest, and each conversion rounds by a nanosecond.

@@ -9,8 +9,8 @@ use super::planted::PlantedBug;
 use super::rules::Verdict;
 use super::scheduled::Scheduled;
 use super::world::World;
-use villein_agent::internal::features::duties::guard::Input;
-use villein_agent::internal::model::floating::{KernelEvent, KernelRequest};
+use villein_agent::features::duties::guard::Input;
+use villein_agent::model::floating::{KernelEvent, KernelRequest};
 use villein_core::time::{Duration, Instant};
 
 impl World {

@@ -4,9 +4,9 @@
 //! manual names as beyond any program.
 
 use super::kernel::{self, Kernel};
-use villein_agent::internal::features::duties::guard::protocol::{CheckMethod, DutySpec, GuardSettings};
-use villein_agent::internal::features::duties::guard::{GuardSpec, Wishes};
-use villein_agent::internal::model::floating::AddressGroup;
+use villein_agent::features::duties::guard::protocol::{CheckMethod, DutySpec, GuardSettings};
+use villein_agent::features::duties::guard::{GuardSpec, Wishes};
+use villein_agent::model::floating::AddressGroup;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::response::Held;

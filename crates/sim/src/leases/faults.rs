@@ -6,7 +6,7 @@ use crate::seed::Seed;
 use clap::ValueEnum;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]

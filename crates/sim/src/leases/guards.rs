@@ -5,9 +5,7 @@ use super::planted::PlantedBug;
 use super::rules::Verdict;
 use super::scheduled::{News, Scheduled};
 use super::world::World;
-use villein_agent::internal::features::duties::guard::{
-    Action, GuardAction, GuardInput, GuardMachine, Input, Job,
-};
+use villein_agent::features::duties::guard::{Action, GuardAction, GuardInput, GuardMachine, Input, Job};
 use villein_core::lease::{self, Event, Grip, Want, WantId};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};

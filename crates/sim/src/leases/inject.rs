@@ -6,10 +6,9 @@ use super::planted::PlantedBug;
 use super::rules::Verdict;
 use super::scheduled::Scheduled;
 use super::world::{Disk, Host, World};
-use villein_agent::internal::features::duties::guard::protocol::GuardOrder;
-use villein_agent::internal::features::duties::guard::{self, GuardInput};
-use villein_core::internal::lease::expect_stop_time;
-use villein_core::lease::{Input, Leases, Past, Terms};
+use villein_agent::features::duties::guard::protocol::GuardOrder;
+use villein_agent::features::duties::guard::{self, GuardInput};
+use villein_core::lease::{Input, Leases, Past, Terms, expect_stop_time};
 use villein_core::time::{Duration, Instant};
 
 impl World {

@@ -1,6 +1,6 @@
 //! The network stack of a simulated host: two links, addresses that expire late, and a route that depends on an address.
 
-use villein_agent::internal::model::floating::{
+use villein_agent::model::floating::{
     AddressGroup, KernelAddress, KernelEvent, KernelRequest, KernelRoute, Link, NetworkState, Prefix,
 };
 use villein_core::time::{Duration, Instant};

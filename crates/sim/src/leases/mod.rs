@@ -3,16 +3,16 @@
 
 mod addresses;
 mod duty;
-pub(crate) mod faults;
+pub mod faults;
 mod grants;
 mod guards;
 mod health;
 mod inject;
 pub(crate) mod kernel;
-pub(crate) mod planted;
+pub mod planted;
 mod rules;
 mod scheduled;
-pub(crate) mod world;
+pub mod world;
 
 use crate::campaign::{self, Verdict};
 use crate::report::numbers::{count, seconds};
@@ -20,7 +20,7 @@ use crate::say;
 use crate::seed::Seed;
 use faults::Fault;
 use std::sync::Mutex;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Purpose, in one line.
 pub const ABOUT: &str = "check that leases stay exclusive in many small clusters with injected faults";
@@ -43,7 +43,6 @@ pub fn run(seed: &Seed, worlds: u64, is_traced: bool) -> bool {
 }
 
 /// The same without these kinds of faults.
-#[doc(hidden)]
 pub fn run_without(seed: &Seed, worlds: u64, without: &[Fault], is_traced: bool) -> bool {
     let tally = Mutex::new(Tally::default());
     campaign::run(seed, worlds, is_traced, |seed| {

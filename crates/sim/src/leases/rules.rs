@@ -5,7 +5,7 @@
 
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Longest time from the end of one holder's work to the next one's beginning, if somebody waits.
 pub(super) const HAND_OVER: Duration = Duration::from_millis(200);

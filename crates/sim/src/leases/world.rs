@@ -14,12 +14,13 @@ use crate::agenda::Agenda;
 use crate::host::Drift;
 use crate::say;
 use crate::seed::Seed;
-use villein_core::internal::lease::set_time_of_day;
-use villein_core::lease::{Action, Event, Input, Leases, Letter, Message, Receipt, Roll, Want, WantId};
+use villein_core::lease::{
+    Action, Event, Input, Leases, Letter, Message, Receipt, Roll, Want, WantId, set_time_of_day,
+};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Largest deviation of a clock that leases allow, in microseconds per second.
 const DRIFT: usize = 100_000;

@@ -3,7 +3,7 @@
 use super::axis::{Axis, Scale};
 use super::canvas::{self, Chart, Legend, Look, PIXEL, Point, SAMPLE};
 use std::cmp::Reverse;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 const HEIGHT: i32 = 430 * PIXEL;
 

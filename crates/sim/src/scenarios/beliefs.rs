@@ -5,7 +5,7 @@ use crate::progress;
 use crate::statistics::quantile;
 use crate::world::{Watcher, World};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Counts of some nodes, taken once a second.
 #[derive(Debug)]

@@ -7,14 +7,14 @@ use crate::host::addr;
 use crate::network::HostId;
 use crate::seed::{Seed, draw_key};
 use crate::world::{Sight, Watcher, World};
-use villein_agent::internal::agent::CATALOG_MARK;
+use villein_agent::agent::catalog::CATALOG_MARK;
+use villein_core::catalog::{Action, Catalog, Input, List, Peer, RequestId, Role};
 use villein_core::command::{Command, CommandId, Reply};
-use villein_core::internal::catalog::{Action, Catalog, Input, List, Peer, RequestId, Role};
 use villein_core::io::{Action as NodeAction, StreamId};
 use villein_core::member::{CallNews, Event};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Stands for what the agent puts before a message in a call: its kind and its length.
 const ENVELOPE: [u8; 3] = [0; 3];

@@ -9,8 +9,8 @@ use crate::report::numbers::{count, number, percent, seconds};
 use crate::report::{Report, Table};
 use crate::statistics::{median, quantile};
 use crate::world::World;
-use villein_agent::internal::model::service::State;
-use villein_core::internal::catalog::List;
+use villein_agent::model::service::State;
+use villein_core::catalog::List;
 use villein_core::time::Duration;
 
 /// Instances on each host.

@@ -12,7 +12,7 @@ use villein_core::io::Action;
 use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Length of the time with slow members in one run.
 const RUN: Duration = Duration::from_secs(120);

@@ -5,7 +5,7 @@ use super::{Request, Size};
 use crate::cluster::Cluster;
 use crate::report::numbers::{count, number, seconds};
 use crate::report::{Report, Table};
-use villein_agent::internal::model::service::{SERVICES, Service, State, write};
+use villein_agent::model::service::{SERVICES, Service, State, write};
 use villein_core::command::Command;
 use villein_core::member::Tags;
 

@@ -16,7 +16,7 @@ use villein_core::io::Action;
 use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The zones of a cluster, over which its nodes are spread evenly.
 #[derive(Clone, Copy, Debug, clap::Args)]

@@ -8,14 +8,14 @@ use super::setups::{LEASE_TIME, NAMES, index_of};
 use super::world::World;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use villein_core::internal::store::{
+use villein_core::store::{
     Host, HostDetails, HostReport, ListVersion, LogVersion, Phase, Role, Seat, Status, ToAgent, VoterList,
     lease_status,
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
-use villein_store::internal::{Decision, Hosts, Reconfiguration, View};
+use villein_sorted::{SortedMap, SortedSet};
+use villein_store::{Decision, Hosts, Reconfiguration, View};
 
 /// The leader's shortest pause between two polls, on a slow clock.
 const TICK: Duration = Duration::from_millis(280);

@@ -6,7 +6,7 @@ use super::agent::Agent;
 use super::setups::NAMES;
 use super::world::World;
 use crate::holders::Claim;
-use villein_core::internal::store::{Seat, VoterList};
+use villein_core::store::{Seat, VoterList};
 use villein_core::time::{Duration, Instant};
 
 /// Time in which one of two leaders removes its addresses, once they hear each other (`elections.md 6`).

@@ -10,7 +10,7 @@ use crate::holders::guard::{self, Duty, Guard, Request};
 use crate::host::Drift;
 use crate::say;
 use std::sync::Arc;
-use villein_core::internal::store::{Phase, ReplicaId, VoterList};
+use villein_core::store::{Phase, ReplicaId, VoterList};
 use villein_core::time::{Duration, Instant};
 
 const START: Instant = Instant::from_nanos(1 << 40);

@@ -4,14 +4,14 @@ use super::faults::PlantedBug;
 use super::replica::ReplicaEvent;
 use super::world::{Scheduled, Service, World, address};
 use crate::holders::guard;
-use villein_core::internal::store::{
+use villein_core::lease::{self, Leases, WantId};
+use villein_core::store::{
     Action, Command, DepartureKind, Envelope, Host, Input, Link, Local, ToAgent, ToReplica, kv, lease_status,
     uses_other_list,
 };
-use villein_core::lease::{self, Leases, WantId};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 pub(super) struct Agent {
     pub(super) pid: u64,

@@ -7,13 +7,13 @@ use super::faults::PlantedBug;
 use super::history::{Cell, History, Step};
 use super::rules::Check;
 use super::world::{Scheduled, World};
-use villein_core::internal::store::Link;
-use villein_core::internal::store::kv::{
+use villein_core::store::Link;
+use villein_core::store::kv::{
     Block, Change, Error, Found, Op, Outcome, Query, Read, Request, Scope, Session, SessionId, Verb, limits,
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 const SECOND: Duration = Duration::from_secs(1);
 const TTL: Duration = *limits::TTL.start();

@@ -3,7 +3,7 @@
 //! Invariant: a power loss keeps what was synced. Of the rest it keeps any part, and of unsynced renames any first few.
 
 use villein_core::rng::Rng;
-use villein_store::internal::DiskOp;
+use villein_store::DiskOp;
 
 #[derive(Clone, Debug, Default)]
 struct File {

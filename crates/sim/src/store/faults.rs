@@ -4,8 +4,8 @@ use super::agent::AgentEvent;
 use super::disk::Directory;
 use super::rules::{Check, voters};
 use super::world::{Cut, Files, Machine, Scheduled, Service, World, name};
-use villein_core::internal::store::{DepartureKind, Phase, Request, Seat, Stored, VoterList};
 use villein_core::rng::Rng;
+use villein_core::store::{DepartureKind, Phase, Request, Seat, Stored, VoterList};
 use villein_core::time::{Duration, Instant};
 
 /// Machines in a world, with clones and twins.

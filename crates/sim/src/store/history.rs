@@ -5,7 +5,7 @@
 use todc_utils::WGLChecker;
 use todc_utils::linearizability::history::{Action, History as Actions};
 use todc_utils::specifications::Specification;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// A key: its value, and the session that holds it. Values are never reused, so equal cells have equal indexes.
 pub type Cell = Option<(u64, Option<u128>)>;

@@ -5,9 +5,9 @@ use super::agent::AgentEvent;
 use super::rules::Check;
 use super::world::World;
 use crate::holders::Claim;
-use villein_core::internal::store::{adopt, resume_leases};
 use villein_core::lease::{Action, Event, Grip, Input, Leases, Past, Terms, Want, WantId};
 use villein_core::rng::Rng;
+use villein_core::store::{adopt, resume_leases};
 
 const NAMES: [&str; 2] = ["duty", "lock"];
 

@@ -20,7 +20,7 @@ mod agent;
 mod clients;
 mod disk;
 mod faults;
-pub(crate) mod history;
+pub mod history;
 mod holder;
 mod operator;
 mod partial;

@@ -4,10 +4,10 @@ use super::agent::AgentEvent;
 use super::faults::Fault;
 use super::rules::{Check, describe};
 use super::world::{Machine, Scheduled, Service, World, address};
-use villein_core::internal::store::{Command, Host, Link, Outcome, Phase, Request, Role, Seat, VoterList};
+use villein_core::store::{Command, Host, Link, Outcome, Phase, Request, Role, Seat, VoterList};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 #[derive(Default)]
 pub(super) struct Operator {

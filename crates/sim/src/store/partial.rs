@@ -8,13 +8,13 @@ use super::faults::Fault;
 use super::rules::{Check, describe};
 use super::world::{Cut, Machine, Scheduled, World};
 use std::sync::Arc;
-use villein_core::internal::store::kv::{
+use villein_core::store::kv::{
     Change, Found, Op, Outcome, Query, Read, Request, Scope, Session, SessionId, Verb, limits,
 };
-use villein_core::internal::store::{Link, Position, Seat};
+use villein_core::store::{Link, Position, Seat};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
-use villein_store::internal::read;
+use villein_sorted::SortedMap;
+use villein_store::read;
 
 const STEP: Duration = Duration::from_millis(100);
 

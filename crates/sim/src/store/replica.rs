@@ -5,9 +5,9 @@ use super::faults::{Fault, PlantedBug};
 use super::rules::Check;
 use super::world::{Scheduled, World};
 use std::collections::VecDeque;
-use villein_core::internal::store::{ListVersion, Open, ToAgent, ToReplica};
+use villein_core::store::{ListVersion, Open, ToAgent, ToReplica};
 use villein_core::time::{Duration, Instant};
-use villein_store::internal::{Action, DiskOp, Input, Replica};
+use villein_store::{Action, DiskOp, Input, Replica};
 
 pub(super) struct Process {
     pid: u64,

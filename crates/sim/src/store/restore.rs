@@ -4,9 +4,9 @@
 use super::partial::{PAUSE, SERVED, set};
 use super::rules::Check;
 use super::world::{Files, World};
-use villein_core::internal::store::{Link, Position, Role, Seat};
+use villein_core::store::{Link, Position, Role, Seat};
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 const RULES: &[Check] = &[Check::AcknowledgedIsStored, Check::DifferenceIsReported, Check::MinorityIsRebuilt];
 

@@ -4,11 +4,11 @@ use super::holder::SLOTS;
 use super::world::{Machine, World};
 use crate::holders::Claim;
 use std::fmt::Write as _;
-use villein_core::internal::store::{ListVersion, Phase, ReplicaId, Role, Seat, Status, VoterList};
 use villein_core::lease::Grip;
+use villein_core::store::{ListVersion, Phase, ReplicaId, Role, Seat, Status, VoterList};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
-use villein_store::internal::read;
+use villein_sorted::{SortedMap, SortedSet};
+use villein_store::read;
 
 /// The limit of a handover on a slow clock, and of a leave without a successor.
 const HANDOVER: Duration = Duration::from_millis(22_300);

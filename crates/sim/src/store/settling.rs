@@ -6,10 +6,10 @@ use super::agent::AgentEvent;
 use super::faults::Fault;
 use super::rules::{Check, describe, voters};
 use super::world::{Machine, Service, World};
-use villein_core::internal::store::{Link, Phase, Request, Role, Seat, VoterList};
+use villein_core::store::{Link, Phase, Request, Role, Seat, VoterList};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 const STEP: Duration = Duration::from_secs(1);
 

@@ -16,12 +16,12 @@ use crate::say;
 use crate::seed::Seed;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use villein_core::internal::store::{Config, Link};
 use villein_core::lease::Grip;
 use villein_core::rng::Rng;
+use villein_core::store::{Config, Link};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 const START: Instant = Instant::from_nanos(1 << 40);
 

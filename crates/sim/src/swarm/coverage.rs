@@ -8,7 +8,7 @@ use crate::world::{Sight, Watcher, World};
 use clap::ValueEnum;
 use villein_core::io::Action;
 use villein_core::note::Note;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Number of worlds from which on every fault and rule must have come up.
 const WORLDS_FOR_RULES: u64 = 200;

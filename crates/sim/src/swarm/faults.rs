@@ -11,7 +11,7 @@ use villein_core::crypto::Key;
 use villein_core::rng::Rng;
 use villein_core::text::Secret;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Time in which a process has announced its absence and has left, with any profile.
 const LONGEST_LEAVE: Duration = Duration::from_secs(15);

@@ -13,13 +13,12 @@ use crate::network::{Change, HostId, Weather};
 use crate::seed::Seed;
 use crate::world::{Deed, Return, Watcher, World};
 use villein_core::command::{Command, KeyRequest, Outage, QueryParams};
-use villein_core::internal::live_fingerprint;
 use villein_core::member::Tags;
 use villein_core::rng::Rng;
 use villein_core::snapshot::Restored;
 use villein_core::text::Secret;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Time in which a cluster forms before the first fault.
 const FORMING: Duration = Duration::from_secs(15);
@@ -202,10 +201,10 @@ impl Trial {
     /// Whether all nodes know the same live members, and have nothing to tell. It is much cheaper than the rules.
     fn seems_at_peace(&self) -> bool {
         let nodes = || self.world.hosts().filter_map(|(_, host)| host.node());
-        let first = nodes().next().map(live_fingerprint);
+        let first = nodes().next().map(villein_core::Node::live_fingerprint);
         nodes().all(|node| {
             let stats = node.stats();
-            Some(live_fingerprint(node)) == first
+            Some(node.live_fingerprint()) == first
                 && stats.intent_queue + stats.event_queue + stats.query_queue == 0
         })
     }

@@ -1,7 +1,8 @@
 //! Worlds with leases: the rules hold, and they find each planted bug.
 
-use villein_sim::internal::leases::{PlantedBug, violation_with};
+use villein_sim::leases::planted::PlantedBug;
 use villein_sim::leases::run;
+use villein_sim::leases::world::violation_with;
 use villein_sim::seed::Seed;
 
 #[test]

@@ -1,14 +1,17 @@
 //! Worlds of whole agents with handwritten plans: one that breaks each rule, and the overlaps that once broke one.
 
 use villein_core::time::Duration;
-use villein_sim::internal::agents::Operation::{self, *};
-use villein_sim::internal::agents::handwritten::{
+use villein_sim::agents::handwritten::{
     CHECKED, LISTENER, PROXY, RENEWING, REPORTING, TAGGED, WEB, host, plan, secs,
 };
-use villein_sim::internal::agents::{
-    Background, Fault, Incident, IncidentKind, Plan, ReaderRole, Rule, Scope, Service, run_plan, run_rollout,
-    shrink,
-};
+use villein_sim::agents::incident::{Background, Incident, IncidentKind};
+use villein_sim::agents::plan::Operation::{self, *};
+use villein_sim::agents::plan::{Plan, ReaderRole, Scope, Service};
+use villein_sim::agents::planted::Fault;
+use villein_sim::agents::rollout::run as run_rollout;
+use villein_sim::agents::rules::Rule;
+use villein_sim::agents::run::run as run_plan;
+use villein_sim::agents::shrink;
 use villein_sim::seed::Seed;
 
 /// Checks that the operations break the rule with the fault, and none without it.

@@ -7,7 +7,7 @@ use crate::digest;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use villein_core::internal::store::kv::{
+use villein_core::store::kv::{
     Change, Entry, Error, Item, Limit, Op, Query, Scope, Session, SessionId, Usage, limits,
 };
 use villein_core::text::Text;

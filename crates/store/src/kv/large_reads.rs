@@ -5,10 +5,10 @@
 
 use super::Ticket;
 use std::collections::VecDeque;
-use villein_core::internal::store::kv::Query;
+use villein_core::store::kv::Query;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Weight beyond which a read is large: about 2,000 small keys. The longest single value stays below it, and never waits.
 pub(super) const LARGE: usize = 1 << 20;

@@ -3,11 +3,9 @@
 //! Invariant: all pages of a result are from one state of the store.
 
 use super::Ticket;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
-use villein_core::internal::store::kv::{
-    Answer, Answers, Error, Found, Page, ReplicaDetails, batches, limits,
-};
+use villein_core::store::kv::{Answer, Answers, Error, Found, Page, ReplicaDetails, batches, limits};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 

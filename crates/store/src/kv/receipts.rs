@@ -6,7 +6,7 @@ use super::Ticket;
 use crate::digest;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use villein_core::internal::store::kv::{Error, Found, Write};
+use villein_core::store::kv::{Error, Found, Write};
 
 /// Weight of all receipts, which is enough for a write from each host of the largest cluster many times; and of one.
 pub(super) const TOTAL: usize = 8 << 20;

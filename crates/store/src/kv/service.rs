@@ -13,13 +13,13 @@ use crate::state::{Applied, Command, State};
 use crate::voters::Hosts;
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, ReadState, StateRole};
-use villein_core::internal::store::kv::{
+use villein_core::store::kv::{
     Answer, Answers, Ask, Asks, Error, Found, Limit, Query, ReplicaDetails, Write,
 };
-use villein_core::internal::store::{LogVersion, encode};
+use villein_core::store::{LogVersion, encode};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Weight of the writes that are not applied yet, and of the questions that wait for the next confirmation.
 const BACKLOG: usize = 16 << 20;

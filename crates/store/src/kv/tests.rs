@@ -5,10 +5,10 @@ use super::receipts::TOTAL;
 use super::watchers::Watchers;
 use super::{Data, Receipts, Ticket};
 use std::collections::BTreeSet;
-use villein_core::internal::store::kv::{
+use villein_core::rng::Rng;
+use villein_core::store::kv::{
     Change, Conflict, Entry, Error, Found, Item, Limit, Op, Query, Scope, Session, Verb, Write, limits,
 };
-use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 

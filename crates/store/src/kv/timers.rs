@@ -5,9 +5,9 @@
 use super::Data;
 use crate::state::Command;
 use crate::voters::Hosts;
-use villein_core::internal::store::kv::SessionId;
+use villein_core::store::kv::SessionId;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time for which a session without a TTL outlasts its host.
 const ORPHANED: Duration = Duration::from_secs(10);

@@ -3,9 +3,7 @@
 //! Invariant: one that fails has changed nothing, and one that needs no more room never fails for lack of it.
 
 use super::data::{Data, below, item};
-use villein_core::internal::store::kv::{
-    Conflict, Entry, Error, Found, Item, Limit, Op, Scope, Usage, Verb, limits,
-};
+use villein_core::store::kv::{Conflict, Entry, Error, Found, Item, Limit, Op, Scope, Usage, Verb, limits};
 use villein_core::text::Text;
 
 /// What restores one key.

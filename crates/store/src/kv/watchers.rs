@@ -3,10 +3,10 @@
 //! Invariant: a watch that is lost, or whose end is, is reported as missing at its agent's next ping.
 
 use super::Ticket;
-use villein_core::internal::store::kv::{ListedWatch, Scope};
+use villein_core::store::kv::{ListedWatch, Scope};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Watches in all. Further ones are repeated after each ping, which amounts to polling.
 const WATCHES: usize = 250_000;

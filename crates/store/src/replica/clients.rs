@@ -4,8 +4,8 @@ use super::election::ELECTION;
 use super::{Action, Replica};
 use crate::wire::{Numbered, Packet, Relayed};
 use raft::StateRole;
-use villein_core::internal::store::kv::{Answers, Asks, ReplicaDetails};
-use villein_core::internal::store::{LogVersion, Progress, Refusal, ReplicaId, Request, ToAgent};
+use villein_core::store::kv::{Answers, Asks, ReplicaDetails};
+use villein_core::store::{LogVersion, Progress, Refusal, ReplicaId, Request, ToAgent};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 

@@ -11,10 +11,10 @@ use crate::log::Log;
 use crate::state::State;
 use crate::wire::{Addressed, Digest, Packet, Remedy};
 use raft::{Raft, StateRole, Storage};
-use villein_core::internal::store::{Position, ReplicaId, Role, Seat, ToAgent};
+use villein_core::store::{Position, ReplicaId, Role, Seat, ToAgent};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Pause between two digests of a follower, and between two reports of a difference. A leader that was deposed without knowing it
 /// may lack committed entries, so the first report also waits this long, by which time it has stepped down.

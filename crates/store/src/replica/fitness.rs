@@ -7,9 +7,9 @@ use crate::log::Log;
 use raft::Raft;
 use raft::eraftpb::{Message, MessageType};
 use std::collections::VecDeque;
-use villein_core::internal::store::ReplicaId;
+use villein_core::store::ReplicaId;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Time for which a fault must last. It covers a call in each direction at a round trip of 400 ms.
 const PATIENCE: Duration = Duration::from_secs(3);

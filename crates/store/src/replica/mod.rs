@@ -41,14 +41,14 @@ use crate::voters::{Decision, Hosts, Reconfiguration, View};
 use crate::wire::Numbered;
 use raft::eraftpb::{ConfChange, Message, MessageType};
 use raft::{RawNode, StateRole};
-use villein_core::internal::store::kv::limits;
-use villein_core::internal::store::{
+use villein_core::rng::Rng;
+use villein_core::store::kv::limits;
+use villein_core::store::{
     Host, HostChange, ListVersion, Open, ReplicaId, Status, ToAgent, ToReplica, VoterList, encode,
 };
-use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Time between two heartbeats.
 const TICK: Duration = Duration::from_millis(150);

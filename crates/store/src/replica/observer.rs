@@ -4,9 +4,9 @@ use super::{Action, Replica};
 use crate::kv::probe;
 use crate::log::Log;
 use raft::{Raft, StateRole};
-use villein_core::internal::store::{Observation, ReplicaId, Replication, Role, Seat, ToAgent};
+use villein_core::store::{Observation, ReplicaId, Replication, Role, Seat, ToAgent};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Pause between two reports of an unchanged observation.
 const REPEAT: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use super::{Action, CATCH_UP, Replica};
 use crate::wire::{Packet, Part};
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus, StateRole, Storage};
-use villein_core::internal::store::{ReplicaId, SEATS, ToAgent, encode};
+use villein_core::store::{ReplicaId, SEATS, ToAgent, encode};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 

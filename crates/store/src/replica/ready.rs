@@ -9,7 +9,7 @@ use crate::log::HardState;
 use crate::state::Command;
 use raft::eraftpb::{self, ConfChange, ConfChangeType, EntryType, Message, MessageType};
 use raft::{Ready, StateRole, Storage};
-use villein_core::internal::store::{Role, ToAgent};
+use villein_core::store::{Role, ToAgent};
 use villein_core::time::Instant;
 
 impl Replica {

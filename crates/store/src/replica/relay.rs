@@ -5,10 +5,10 @@
 //!
 //! Invariant: only the route changes. The leader serves a forwarded question like any other, so it is as consistent.
 
-use villein_core::internal::store::ReplicaId;
-use villein_core::internal::store::kv::Asks;
+use villein_core::store::ReplicaId;
+use villein_core::store::kv::Asks;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time for which an agent must search. One that reaches the leader finds it in a round trip.
 const SEARCH: Duration = Duration::from_millis(300);

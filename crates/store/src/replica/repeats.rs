@@ -8,10 +8,10 @@
 
 use super::fitness::long_context;
 use raft::eraftpb::{Message, MessageType};
-use villein_core::internal::store::kv::limits::DATAGRAM;
-use villein_core::internal::store::{ReplicaId, SEATS};
+use villein_core::store::kv::limits::DATAGRAM;
+use villein_core::store::{ReplicaId, SEATS};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The pause before a repetition doubles from the first to the second.
 const PAUSE: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];

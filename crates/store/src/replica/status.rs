@@ -1,7 +1,7 @@
 //! What a replica reports of itself to its agent.
 
 use super::{Action, Replica};
-use villein_core::internal::store::{Status, ToAgent};
+use villein_core::store::{Status, ToAgent};
 use villein_core::time::{Duration, Instant};
 
 /// Pause between two reports of an unchanged status, by which the agent's host tells that this process still works.

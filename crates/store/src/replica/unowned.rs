@@ -9,7 +9,7 @@ use crate::file::{DiskOp, Header};
 use crate::log::Log;
 use crate::state::is_usable;
 use crate::wire::Packet;
-use villein_core::internal::store::{Phase, ToAgent, ToReplica, UnownedLog, VoterList, are_related};
+use villein_core::store::{Phase, ToAgent, ToReplica, UnownedLog, VoterList, are_related};
 use villein_core::time::{Duration, Instant};
 
 /// Pause between two ticks. They only show the agent that this process works.

@@ -6,8 +6,8 @@
 use crate::file::{Cursor, DiskOp, Header};
 use crate::log::{HardState, Log};
 use raft::eraftpb::{Message, MessageType};
-use villein_core::internal::store::Position;
 use villein_core::rng::Rng;
+use villein_core::store::Position;
 use villein_core::time::{Duration, Instant};
 
 /// Messages that wait for the disk. The engine repeats those that are dropped.

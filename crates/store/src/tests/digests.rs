@@ -3,8 +3,8 @@
 use super::state;
 use crate::kv::Ticket;
 use crate::state::{Command, Entry, State};
-use villein_core::internal::store::kv::{Change, Op, Session, Verb, Write};
 use villein_core::rng::Rng;
+use villein_core::store::kv::{Change, Op, Session, Verb, Write};
 
 fn apply(state: &mut State, change: Change) {
     let index = state.index + 1;

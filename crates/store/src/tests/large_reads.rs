@@ -1,7 +1,7 @@
 //! Large reads take turns, and delay neither heartbeats nor small reads.
 
 use super::single::Single;
-use villein_core::internal::store::kv::{Answer, Ask, Error, Limit, Query, Read, Scope, limits};
+use villein_core::store::kv::{Answer, Ask, Error, Limit, Query, Read, Scope, limits};
 
 /// A store whose keys weigh more than one turn's budget.
 fn store() -> Single {

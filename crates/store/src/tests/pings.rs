@@ -2,7 +2,7 @@
 
 use super::single::{Single, response};
 use raft::eraftpb::{Message, MessageType};
-use villein_core::internal::store::kv::{Answer, Ask};
+use villein_core::store::kv::{Answer, Ask};
 use villein_core::time::Duration;
 
 const FOLLOWER: u64 = 2;

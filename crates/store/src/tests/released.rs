@@ -14,8 +14,8 @@ use crate::transfer::Transfers;
 use crate::wire::{Packet, Part};
 use raft::eraftpb::{Message, MessageType};
 use std::fmt::Write as _;
-use villein_core::internal::store::kv::{Change, Op, Session, SessionId, Verb, Write};
-use villein_core::internal::store::{Phase, Role, Seat, VoterList, encode};
+use villein_core::store::kv::{Change, Op, Session, SessionId, Verb, Write};
+use villein_core::store::{Phase, Role, Seat, VoterList, encode};
 use villein_core::time::{Duration, Instant};
 
 const LOG: &[u8] = include_bytes!("../../tests/golden/0.5.0/log");

@@ -7,8 +7,8 @@ use crate::replica::{Action, Input, Replica};
 use crate::state::State;
 use crate::wire::Packet;
 use raft::eraftpb::{Message, MessageType};
-use villein_core::internal::store::kv::{Answer, Ask, Asks, Change, Op, Verb, Write};
-use villein_core::internal::store::{Open, Phase, ReplicaId, Seat, ToAgent, ToReplica, VoterList};
+use villein_core::store::kv::{Answer, Ask, Asks, Change, Op, Verb, Write};
+use villein_core::store::{Open, Phase, ReplicaId, Seat, ToAgent, ToReplica, VoterList};
 use villein_core::time::{Duration, Instant};
 
 pub(super) const OWN: ReplicaId = 9;

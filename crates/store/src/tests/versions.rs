@@ -5,7 +5,7 @@ use crate::file::{Cursor, Unreadable, read};
 use crate::log::Log;
 use crate::state::{Command, Entry, State};
 use raft::eraftpb::{Message, MessageType};
-use villein_core::internal::store::LogVersion;
+use villein_core::store::LogVersion;
 
 /// The offset of the format in a file.
 const FORMAT: usize = 16;

@@ -1,10 +1,10 @@
 //! What the leader has heard from the agents of hosts. It polls those with a seat, and others only while it could use them.
 
 use super::View;
-use villein_core::internal::store::{HostReport, Poll, Seat, Status, ToAgent};
+use villein_core::store::{HostReport, Poll, Seat, Status, ToAgent};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Pause between two polls of a host that something waits for.
 pub(super) const URGENT: Duration = Duration::from_millis(250);

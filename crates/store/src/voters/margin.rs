@@ -4,7 +4,7 @@
 //! allows for the first.
 
 use super::{Reconfiguration, SILENT, View};
-use villein_core::internal::store::{Intent, Margin, Seat};
+use villein_core::store::{Intent, Margin, Seat};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 

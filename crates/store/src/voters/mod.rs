@@ -18,12 +18,12 @@ use self::requests::Served;
 use self::selection::{Candidate, select, standby};
 use self::steps::Confirmations;
 use std::cmp::Reverse;
-use villein_core::internal::store::{
+use villein_core::store::{
     Host, HostReport, Intent, LogVersion, Phase, Poll, ReplicaId, Role, Seat, Step, ToAgent, VoterList,
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Silence after which a replica no longer counts towards a quorum.
 const DOWN: Duration = Duration::from_secs(1);

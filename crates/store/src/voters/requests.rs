@@ -3,14 +3,14 @@
 use super::selection::useful_size;
 use super::{Decision, Reconfiguration, SILENT, View};
 use std::collections::VecDeque;
-use villein_core::internal::store::{
+use villein_core::limits::LEASE_VOTERS;
+use villein_core::store::{
     Intent, ListVersion, Margin, Phase, Progress, ProgressDetails, Refusal, Request, Role, Seat, ToAgent,
     VoterList,
 };
-use villein_core::limits::LEASE_VOTERS;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time in which a replica that runs has answered a heartbeat.
 const ANSWERING: Duration = Duration::from_millis(200);

@@ -3,9 +3,9 @@
 //! Invariant: a voter is replaced only by a better candidate, so that choosing again changes nothing. Their number falls only
 //! if an operator asks for that.
 
-use villein_core::internal::store::{Role, Seat, VoterList};
+use villein_core::store::{Role, Seat, VoterList};
 use villein_core::text::Text;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate<'a> {

@@ -6,10 +6,10 @@
 use super::selection::Candidate;
 use super::{Decision, Reconfiguration, Target, View};
 use std::cmp::Reverse;
-use villein_core::internal::store::{HostReport, Phase, Role, Seat, Step, VoterList};
+use villein_core::store::{HostReport, Phase, Role, Seat, Step, VoterList};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// The old voters that have confirmed one generation.
 #[derive(Clone, Debug, Default)]

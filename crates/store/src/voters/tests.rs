@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::tests::{list, seat};
-use villein_core::internal::store::{HostDetails, Progress, Refusal, Request};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_core::store::{HostDetails, Progress, Refusal, Request};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The leader `a`, whose replica IDs are the letters of their hosts.
 struct Leader {

@@ -18,15 +18,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 use villein_agent::Agent;
-use villein_agent::config::{HostFacts, Machine};
-use villein_agent::internal::config::raw::RawConfig;
-use villein_agent::internal::config::setup::Setup;
-use villein_agent::internal::config::values;
-use villein_agent::internal::io::{Action, Input};
-use villein_agent::io::{Caller, ChildStatus, Conn, ConnEvent, ConnOp, ProcessEnv};
-use villein_core::internal::Snapshot;
+use villein_agent::config::setup::Setup;
+use villein_agent::config::{File, HostFacts, Machine, values};
+use villein_agent::io::{Action, Caller, ChildStatus, Conn, ConnEvent, ConnOp, Input, ProcessEnv};
+use villein_core::snapshot::Snapshot;
 use villein_core::time::Instant;
-use villein_sim::internal::agents::world::{Environment, Message, World};
+use villein_sim::agents::world::{Environment, Message, World};
 use villein_sim::network::HostId;
 
 const CONN: Conn = Conn::Rpc(0);
@@ -231,7 +228,7 @@ pub(super) fn add(world: &mut World<Hosts>, builder: Builder, program: Program) 
 /// An agent that starts now, from this snapshot and seed.
 fn agent(builder: &Builder, index: usize, (snapshot, seed): (&[u8], [u8; 32]), now: Instant) -> Agent {
     let (mut sources, keyring) = builder.sources().unwrap_or_else(|error| panic!("{error}"));
-    sources.merged = RawConfig {
+    sources.merged = File {
         bind: Some(address(index).to_string().into()),
         advertise: None,
         interface: None,
@@ -269,7 +266,7 @@ pub(super) fn boot(world: &mut World<Hosts>, id: HostId) {
     (host.has_power, host.runs, host.paused_until) = (true, host.runs + 1, Instant::ORIGIN);
     let boot = host.boots.to_string();
     world.replace_agent(id, agent);
-    world.give(id, Input::Surroundings(ProcessEnv { boot, ..ProcessEnv::default() }));
+    world.give(id, Input::ProcessEnv(ProcessEnv { boot, ..ProcessEnv::default() }));
     world.give(id, Input::Started);
     world.give(id, Input::Boottime { ahead: Duration::ZERO });
     let event = ConnEvent::Client { from: (Ipv4Addr::UNSPECIFIED, 0).into(), caller: Caller::Owner };

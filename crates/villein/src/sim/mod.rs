@@ -94,7 +94,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use villein_core::rng::Rng;
 use villein_core::time::Instant;
-use villein_sim::internal::agents::world::World;
+use villein_sim::agents::world::World;
 use villein_sim::network::{Chance, Change, HostId, Weather};
 use villein_sim::seed::Seed;
 

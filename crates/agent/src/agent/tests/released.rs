@@ -14,7 +14,7 @@ use crate::model::expulsion::Progress;
 use crate::model::marker::Marker;
 use crate::model::peer::{Offer, PeerMessage, Request, trailer};
 use crate::model::problem::Severity;
-use villein_core::internal::election::Role;
+use villein_core::election::Role;
 
 /// One message in each line: its name, a space, and its bytes in hexadecimal.
 const MESSAGES: &str = include_str!("../../../tests/golden/messages-0.6.0");

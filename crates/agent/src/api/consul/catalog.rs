@@ -14,13 +14,12 @@ use crate::records::discovery::index::{Index, Topic};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use villein_core::Node;
+use villein_core::catalog::Definition;
 use villein_core::coordinate::Coordinate;
-use villein_core::internal::catalog::Definition;
-use villein_core::internal::{MemberHead, barred};
-use villein_core::member::Member;
+use villein_core::member::{Member, MemberHead};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// All that decides the body of a response, beside the state of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,7 +129,7 @@ impl Filter {
             |member: &Member| self.node_meta.iter().all(|(key, value)| member.tags.get(key) == Some(value));
         let mut hosts: Vec<_> =
             all.into_iter().filter(|host| host.health != Health::Gone && has_meta(&host.member)).collect();
-        hosts.retain(|host| barred(node).all(|name| *name != host.member.name));
+        hosts.retain(|host| node.barred().all(|name| *name != host.member.name));
         if let Some(origin) = self.near.as_ref().and_then(|name| node.coordinate(name)) {
             hosts.stable_sort_by_key(|host| {
                 let member = &host.member;

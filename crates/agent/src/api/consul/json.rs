@@ -17,7 +17,7 @@ use std::net::IpAddr;
 use villein_core::coordinate::Coordinate;
 use villein_core::gotext::duration;
 use villein_core::member::{self, Member, Versions, WireAddr};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// The version of Consul whose API this follows. Some clients choose their requests by it, and Nomad places no job

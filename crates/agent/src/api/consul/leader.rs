@@ -7,7 +7,7 @@ use crate::features::store::Obstacle;
 use crate::model::voters::may_work;
 use crate::records::View;
 use std::net::SocketAddr;
-use villein_core::internal::store::Seat;
+use villein_core::store::Seat;
 
 /// The port of Consul's servers, which scripts look for. Nothing listens there.
 const SERVER_PORT: u16 = 8300;

@@ -15,7 +15,7 @@ use crate::model::service::endpoint::{Endpoint, native_id};
 use crate::records::View;
 use serde_json::{Value, json};
 use villein_core::member::Member;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

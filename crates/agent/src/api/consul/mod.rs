@@ -16,7 +16,7 @@ mod register;
 mod routes;
 mod store;
 mod tags;
-pub(crate) mod translate;
+pub mod translate;
 mod watches;
 
 pub use self::filter::verify_filter;
@@ -44,12 +44,11 @@ use crate::records::discovery::index::Topic;
 use crate::records::discovery::readers::Client;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_core::internal::earliest;
 use villein_core::member::Event;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_core::time::{Instant, earliest};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Marks the number of a [`Conn::Http`] that was accepted on `consul_addr`.
 pub const CONSUL_CONN: u64 = 1 << 62;

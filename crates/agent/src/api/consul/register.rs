@@ -22,7 +22,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use villein_rpc::instances::Register;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Keys of a check that make no difference here. Clients send those of other kinds of checks along.
 pub(super) const HARMLESS: [&str; 5] =

@@ -19,7 +19,7 @@ use std::net::IpAddr;
 use villein_core::gotext::duration;
 use villein_core::limits::META;
 use villein_core::member::Tags;
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// Follows the command of a script check. Exit status 1 is a warning in Consul, which leaves an instance in service.
 ///

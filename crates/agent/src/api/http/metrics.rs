@@ -19,12 +19,12 @@ use crate::records::View;
 use crate::records::sites::Verdict;
 use crate::text::escape;
 use std::fmt::Write as _;
-use villein_core::internal::store::{Leadership, Link, VoterList};
 use villein_core::limits::SERF_QUEUE;
 use villein_core::member::Status;
 use villein_core::metric::Metric;
+use villein_core::store::{Leadership, Link, VoterList};
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Type of an answer in the text format, and as `OpenMetrics`.
 pub(super) const KINDS: [&str; 2] = [

@@ -38,13 +38,12 @@ use crate::records::View;
 use serde_json::{Map, Value};
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
-use villein_core::internal::{earliest, held_members, holds_member_events};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_core::time::{Instant, earliest};
 use villein_rpc::request::StatusOf;
 use villein_rpc::{Reply as RpcReply, Request as RpcRequest};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// All connections of HTTP clients.
 #[derive(Debug, Default)]
@@ -173,7 +172,7 @@ impl Http {
         });
         session.doing = Activity::Streaming { for_browser: *for_browser };
         if let Some(state) = state {
-            session.ahead = held_members(cx.node).map(|name| (name.into(), cx.node.member(name))).collect();
+            session.ahead = cx.node.held_members().map(|name| (name.into(), cx.node.member(name))).collect();
             self.is_ahead |= !session.ahead.is_empty();
             self.send_state(conn, state, cx);
         }
@@ -185,7 +184,7 @@ impl Http {
     /// Repeats the state to streams that began between two changes of a member. Events merge such changes, so they do not
     /// lead on from the state in between.
     fn correct_streams(&mut self, cx: &mut Cx<'_>) {
-        if holds_member_events(cx.node) || !std::mem::take(&mut self.is_ahead) {
+        if cx.node.holds_member_events() || !std::mem::take(&mut self.is_ahead) {
             return;
         }
         let misled = self.sessions.values_mut().filter_map(|session| {

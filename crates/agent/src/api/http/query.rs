@@ -13,7 +13,7 @@ use villein_core::limits::QUERY_EXPRESSIONS_TEXT;
 use villein_core::member::{Event, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// A running query.
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 use super::Step;
 use crate::model::service::{Instance, Provider, ServiceName};
 use std::sync::Arc;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 #[derive(Debug)]
 pub(crate) struct ByService {

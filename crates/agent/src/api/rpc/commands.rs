@@ -22,8 +22,7 @@ use crate::model::{https, records};
 use crate::problems::instances::unaware;
 use crate::text::escape;
 use villein_core::command::{Command, CommandError, KeyRequest, QueryParams};
-use villein_core::internal::barred;
-use villein_core::internal::election::LeaseNumber;
+use villein_core::election::LeaseNumber;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -356,7 +355,7 @@ fn instances(services: Vec<Text>, cx: &Cx<'_>) -> Wanted {
     let rest = Instances {
         leaders: leaders.collect(),
         unaware: unaware(cx),
-        expelled: barred(cx.node).cloned().collect(),
+        expelled: cx.node.barred().cloned().collect(),
         https: https::listeners(cx.services),
         incomplete: incomplete.into(),
         ..Instances::default()

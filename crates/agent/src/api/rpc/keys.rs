@@ -8,7 +8,6 @@ use crate::cx::Cx;
 use crate::cx::request::RequestKind;
 use villein_core::command::{Command, KeyReport, KeyRequest};
 use villein_core::crypto::decode_base64;
-use villein_core::internal::key_refusal;
 use villein_core::note::Level;
 use villein_core::text::Secret;
 use villein_rpc::request::Key;
@@ -41,7 +40,7 @@ impl Session {
     }
 
     fn ask_members(&mut self, seq: u64, kind: RequestKind, request: KeyRequest, cx: &mut Cx<'_>) -> Outcome {
-        match key_refusal(cx.node) {
+        match cx.node.key_refusal() {
             Some(why) => self.refuse_keys(seq, kind, why, cx),
             None => self.hand_over(seq, kind, Command::Keys(request), cx),
         }

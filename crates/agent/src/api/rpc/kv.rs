@@ -11,9 +11,7 @@ use crate::limits::CONSUL_WAIT_MAX;
 use crate::model::account::Account;
 use crate::model::encryption::Mode;
 use crate::model::kv::{describe, session_text, verb};
-use villein_core::internal::store::kv::{
-    Block, Change, Entry, Error, Limit, Op, Query, Read, Request, Scope,
-};
+use villein_core::store::kv::{Block, Change, Entry, Error, Limit, Op, Query, Read, Request, Scope};
 use villein_core::text::{Secret, Text};
 use villein_core::time::Duration;
 use villein_rpc::kv::{KvEntry, KvOp, KvReply, KvRequest, code, mode};

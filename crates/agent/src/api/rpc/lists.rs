@@ -13,9 +13,9 @@ use crate::model::filter::Filter;
 use crate::model::records;
 use crate::model::service::{Instance, Provider, ServiceName};
 use std::sync::Arc;
-use villein_core::internal::catalog;
-use villein_core::internal::store::kv::{Found, Item};
+use villein_core::catalog;
 use villein_core::member::Member;
+use villein_core::store::kv::{Found, Item};
 use villein_core::text::Text;
 use villein_rpc::instances::{Instances, Listed};
 use villein_rpc::kv::KvReply;
@@ -24,7 +24,7 @@ use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{self, Listing, MemberEvent};
 use villein_rpc::watch::MEMBER_LIST;
 use villein_rpc::{Record, Reply};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 pub(super) type Lists = Listings<RpcList>;
 

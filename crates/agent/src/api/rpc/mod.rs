@@ -37,13 +37,12 @@ use crate::text::escape;
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::command::{Command, Reply};
-use villein_core::internal::earliest;
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_core::time::{Instant, earliest};
 use villein_rpc::response::{Joined, QueryAnswer, QueryRecord};
 use villein_rpc::{Record, Reply as Body};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// All RPC connections.
 #[derive(Debug, Default)]

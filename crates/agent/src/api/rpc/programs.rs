@@ -10,12 +10,11 @@ use crate::io::Conn;
 use crate::limits::RPC_STREAMS;
 use crate::model::contact::StaleReason;
 use crate::records::View;
-use villein_core::internal::is_gone;
 use villein_core::text::Text;
 use villein_rpc::response::{Held, LeaseRecord};
 use villein_rpc::watch::{AgentState, state};
 use villein_rpc::{Reply, Request, ResponseHeader};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// The part of a session that only programs on the library use.
 #[derive(Debug, Default)]
@@ -95,9 +94,7 @@ impl Rpc {
 
         let (stale, exited) = (cx.stale_services(), view.features.cluster.report().exited);
         let is_certain = |host: &Text| {
-            stale.is_none()
-                || **host == *cx.node.name()
-                || exited.contains_key(host) && is_gone(cx.node, host)
+            stale.is_none() || **host == *cx.node.name() || exited.contains_key(host) && cx.node.is_gone(host)
         };
         let mut hosts = lists::providers(&services, cx);
         hosts.retain(|host| is_certain(&host.member.name));

@@ -19,7 +19,7 @@ use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Lock, LockState, Stop};
 use villein_rpc::response::LeaseRecord;
 use villein_rpc::response::refusal::{self, PERMISSION_DENIED};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// What a connection may keep when it is revoked.
 #[derive(Debug, Default)]

@@ -30,7 +30,7 @@ use villein_core::note::Level;
 use villein_core::time::Instant;
 use villein_rpc::response::{ExecRecord, LeaseRecord};
 use villein_rpc::{Decoder, Record, Reply, ResponseHeader};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Result of one step of a session.
 #[derive(Debug)]

@@ -7,11 +7,10 @@ use crate::features::handlers::HandlerCounts;
 use crate::problems::reports::details;
 use crate::records::View;
 use crate::text::escape;
-use villein_core::internal::MemberHead;
-use villein_core::member::Status;
+use villein_core::member::{MemberHead, Status};
 use villein_rpc::Text;
 use villein_rpc::response::{Stats, TextMap};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Names of the node's notes about refused input and failed sending, grouped by what was lost.
 const REFUSALS: [(&str, &[&str]); 4] = [

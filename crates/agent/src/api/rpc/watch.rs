@@ -15,7 +15,7 @@ use villein_core::member::{Event, Member, MemberEventKind};
 use villein_rpc::Record;
 use villein_rpc::response::{self, MemberEvent};
 use villein_rpc::watch::SERVICE_CHANGED;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 #[derive(Debug)]
 pub(super) struct Watch {

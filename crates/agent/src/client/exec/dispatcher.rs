@@ -10,7 +10,7 @@ use super::targets::{Targets, hosts_of};
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Text;
 use villein_rpc::response::{ExecEnd, Member};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time between two ticks, and the longest age of the member list with `-keep`.
 const POLL: Duration = Duration::from_millis(100);

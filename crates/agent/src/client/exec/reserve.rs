@@ -4,7 +4,7 @@
 
 use crate::model::records;
 use crate::model::service::Health;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 use super::targets::Targets;
 use crate::text::escape;

@@ -5,7 +5,7 @@ use crate::model::out_of_service::{self, OutOfService};
 use crate::model::service::host_of;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// Members that match, each in one of the lists.
 #[derive(Debug, Default)]

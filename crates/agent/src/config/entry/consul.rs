@@ -1,11 +1,11 @@
 //! Parses the settings of the Consul API.
 
-use crate::config::raw::RawConfig;
+use crate::config::File;
 use std::path::{Path, PathBuf};
 use villein_core::gotext::quote;
 
 /// The value of `consul_datacenter`. Consul allows the same characters.
-pub(crate) fn datacenter(file: &RawConfig) -> Result<String, String> {
+pub(crate) fn datacenter(file: &File) -> Result<String, String> {
     let name = file.consul_datacenter.as_deref().unwrap_or(b"dc1");
     if name.is_empty() || !name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte)) {
         return Err(format!("Invalid consul_datacenter {}: write letters, digits, '-' and '_'", quote(name)));
@@ -14,7 +14,7 @@ pub(crate) fn datacenter(file: &RawConfig) -> Result<String, String> {
 }
 
 /// Whether there is a `catalog_socket`. A container gets its whole directory, so that must hold nothing else of the agent.
-pub(crate) fn catalog_socket(file: &RawConfig) -> Result<bool, String> {
+pub(crate) fn catalog_socket(file: &File) -> Result<bool, String> {
     let Some(path) = &file.catalog_socket else { return Ok(false) };
     let addresses = file.rpc_addr.iter().chain(&file.http_addr).chain(&file.consul_addr);
     let sockets = addresses.filter_map(|text| text.to_string().strip_prefix("unix:").map(PathBuf::from));

@@ -1,7 +1,7 @@
 //! Parses the settings for Docker.
 
 use super::check::host_and_port;
-use crate::config::raw::RawConfig;
+use crate::config::File;
 
 /// Where Docker listens unless it is told otherwise.
 const SOCKET: &str = "/var/run/docker.sock";
@@ -17,7 +17,7 @@ pub struct DockerRule {
 
 impl DockerRule {
     /// `None` if Docker is off. `Err` is the message for the operator.
-    pub(crate) fn parse(file: &RawConfig) -> Result<Option<DockerRule>, String> {
+    pub(crate) fn parse(file: &File) -> Result<Option<DockerRule>, String> {
         let trusts_images = file.docker_image_labels == Some(true);
         Ok(Some(DockerRule { sockets: sockets(file)?, trusts_images })
             .filter(|rule| !rule.sockets.is_empty()))
@@ -25,7 +25,7 @@ impl DockerRule {
 }
 
 /// The sockets that the key `docker` names.
-pub(crate) fn sockets(file: &RawConfig) -> Result<Vec<String>, String> {
+pub(crate) fn sockets(file: &File) -> Result<Vec<String>, String> {
     let mut all = Vec::<String>::new();
     for text in file.docker.as_ref().map(ToString::to_string).unwrap_or_default().split(',') {
         // `DOCKER_HOST` has a scheme.

@@ -5,8 +5,8 @@ use super::http_check::HttpCheck;
 use super::{Entries, Entry, entries};
 use crate::config::diagnostic::Diagnostic;
 use crate::config::enrollment::may_have_store;
-use crate::config::raw::{RawConfig, RawDuty, Record, Slot};
-use crate::config::values;
+use crate::config::raw::{RawDuty, Record, Slot};
+use crate::config::{File, values};
 use crate::limits::DUTY_ADDRESSES;
 use crate::model::floating::{Address, AddressGroup, Route};
 use crc32fast::Hasher;
@@ -16,7 +16,7 @@ use villein_core::lease::{Terms, TermsError};
 use villein_core::limits::{LEASE_ENDS_IN, LEASE_NAME, LEASE_PLACES};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::internal::{SortedSet, StableSort};
+use villein_sorted::{SortedSet, StableSort};
 
 /// Default of `grace`, in nanoseconds.
 const GRACE: u64 = 10_000_000_000;
@@ -233,7 +233,7 @@ fn fingerprint(spec: &RawDuty, scope: LeaseScope<'_>, is_included: fn(&str) -> b
 }
 
 /// Checks that duties have voters. The two may be set in different files, so this applies only to merged settings.
-pub(crate) fn need_voters(file: &RawConfig) -> Result<(), Diagnostic> {
+pub(crate) fn need_voters(file: &File) -> Result<(), Diagnostic> {
     if file.lease_voters.is_empty() && file.duties.iter().any(needs_quorum) && !may_have_store(file) {
         let reason = "need voters: set snapshot_path and run 'villein init', or set lease_voters to the same \
                       1, 3, 5 or 7 node names on every host";
@@ -243,7 +243,7 @@ pub(crate) fn need_voters(file: &RawConfig) -> Result<(), Diagnostic> {
 }
 
 /// Validates the settings of leases and each duty.
-pub(crate) fn validate(file: &RawConfig) -> Entries<()> {
+pub(crate) fn validate(file: &File) -> Entries<()> {
     let mut duties = entries(&file.duties, validate_entry);
     duties.errors.extend(duplicates(&file.duties));
     let time = values::lease_time(file);
@@ -255,7 +255,7 @@ pub(crate) fn validate(file: &RawConfig) -> Entries<()> {
 }
 
 /// Validates the duties of merged settings. `Err` is the message for the operator.
-pub(crate) fn validate_merged(file: &RawConfig) -> Result<(), String> {
+pub(crate) fn validate_merged(file: &File) -> Result<(), String> {
     let mut duties = validate(file);
     duties.errors.extend(need_voters(file).err());
     duties.strict().map(drop)
@@ -313,7 +313,7 @@ mod tests {
     use super::*;
     use crate::config::decoder::decode;
 
-    fn file(keys: &str) -> RawConfig {
+    fn file(keys: &str) -> File {
         let text = format!(r#"{{"lease_voters": ["a"], "duties": [{{"name": "gateway", {keys}}}]}}"#);
         decode(text.as_bytes()).expect("the types are right").file
     }
@@ -367,10 +367,10 @@ mod tests {
 
     #[test]
     fn duties_without_voters_need_a_snapshot_or_a_token() {
-        let bare = RawConfig { lease_voters: Vec::new(), ..file(r#""run": "x""#) };
+        let bare = File { lease_voters: Vec::new(), ..file(r#""run": "x""#) };
         assert!(need_voters(&bare).is_err_and(|error| error.reason.contains("villein init")));
-        assert!(need_voters(&RawConfig { snapshot_path: Some("s".into()), ..bare.clone() }).is_ok());
-        assert!(need_voters(&RawConfig { join_token_file: Some("t".into()), ..bare }).is_ok());
+        assert!(need_voters(&File { snapshot_path: Some("s".into()), ..bare.clone() }).is_ok());
+        assert!(need_voters(&File { join_token_file: Some("t".into()), ..bare }).is_ok());
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! The entries of `encrypted_prefixes` and `kv_keys`. Invariant: no message quotes a value of `kv_keys`.
 
 use super::{Entry, entries, kv_token};
+use crate::config::File;
 use crate::config::diagnostic::Diagnostic;
-use crate::config::raw::{RawConfig, RawEncryptedPrefix, RawKvKey};
+use crate::config::raw::{RawEncryptedPrefix, RawKvKey};
 use crate::model::encryption::{EncryptedPrefixes, LONGEST_ID, Prefix, ValueKey, valid_id};
 use villein_core::crypto::Key;
 use villein_core::text::{Secret, Text};
@@ -67,7 +68,7 @@ fn decode(secret: &Secret) -> Option<Key> {
 }
 
 /// The errors of single entries.
-pub(crate) fn errors(file: &RawConfig) -> impl Iterator<Item = Diagnostic> {
+pub(crate) fn errors(file: &File) -> impl Iterator<Item = Diagnostic> {
     entries(&file.encrypted_prefixes, parse_prefix)
         .errors
         .into_iter()
@@ -75,7 +76,7 @@ pub(crate) fn errors(file: &RawConfig) -> impl Iterator<Item = Diagnostic> {
 }
 
 /// The keys of merged settings that do not fit the other settings.
-pub(crate) fn conflicts(file: &RawConfig) -> Vec<Diagnostic> {
+pub(crate) fn conflicts(file: &File) -> Vec<Diagnostic> {
     let prefixes = entries(&file.encrypted_prefixes, parse_prefix).parsed;
     let gossip_key = file.encrypt_key.as_ref().and_then(decode);
     let (mut found, mut encrypting) = (Vec::new(), Vec::new());
@@ -113,7 +114,7 @@ pub(crate) fn conflicts(file: &RawConfig) -> Vec<Diagnostic> {
 }
 
 /// All prefixes with their keys. `Err` is the message for the operator.
-pub(crate) fn all(file: &RawConfig) -> Result<EncryptedPrefixes, String> {
+pub(crate) fn all(file: &File) -> Result<EncryptedPrefixes, String> {
     let mut prefixes = entries(&file.encrypted_prefixes, parse_prefix).strict()?;
     let mut keys = entries(&file.kv_keys, parse_key);
     keys.errors.extend(conflicts(file));

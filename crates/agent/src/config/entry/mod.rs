@@ -1,15 +1,15 @@
 //! Parsers for structured configuration entries, one file for each kind.
 
-pub(crate) mod check;
+pub mod check;
 pub(crate) mod consul;
 pub(crate) mod docker;
-pub(crate) mod duty;
+pub mod duty;
 pub(crate) mod encrypted_prefix;
-pub(crate) mod exec;
-pub(crate) mod file;
-pub(crate) mod handler;
-pub(crate) mod http_check;
-pub(crate) mod join;
+pub mod exec;
+pub mod file;
+pub mod handler;
+pub mod http_check;
+pub mod join;
 pub(crate) mod kv_token;
 pub(crate) mod registration;
 pub(crate) mod registration_json;
@@ -20,7 +20,7 @@ pub(crate) mod tls;
 
 use super::diagnostic::Diagnostic;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// An element of a list of objects, such as `checks`, as it is written in the configuration.
 pub(crate) trait Entry {

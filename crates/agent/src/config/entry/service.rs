@@ -14,7 +14,7 @@ use crate::model::tags::is_reserved;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// An instance on this host, with its health checks.
 #[derive(Clone, Debug, PartialEq)]

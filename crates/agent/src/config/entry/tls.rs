@@ -1,8 +1,9 @@
 //! The entries of `tls`. Invariant: neither a mistake nor a reload turns an address with TLS into a plain one.
 
 use super::{Entry, entries};
+use crate::config::File;
 use crate::config::diagnostic::Diagnostic;
-use crate::config::raw::{RawConfig, RawTls};
+use crate::config::raw::RawTls;
 use crate::io::tls::TlsFiles;
 use std::path::{Path, PathBuf};
 use villein_core::text::Text;
@@ -17,7 +18,7 @@ impl Entry for RawTls {
     }
 }
 
-impl RawConfig {
+impl File {
     /// Whether this element of `http_addr` or `consul_addr` has TLS.
     pub fn has_tls(&self, address: &[u8]) -> bool {
         self.tls.iter().any(|entry| entry.address.as_deref() == Some(address))
@@ -61,7 +62,7 @@ fn path(key: &str, given: Option<&Path>) -> Result<PathBuf, Diagnostic> {
 }
 
 /// Finds the entries of merged settings that name no listener. The intended listener would serve plain text.
-pub(crate) fn unmatched(file: &RawConfig) -> impl Iterator<Item = Diagnostic> {
+pub(crate) fn unmatched(file: &File) -> impl Iterator<Item = Diagnostic> {
     file.tls.iter().enumerate().filter_map(|(at, spec)| {
         let address = spec.address.as_ref().filter(|address| !address.is_empty())?;
         let is_listed = file.http_addr.contains(address) || file.consul_addr.contains(address);
@@ -71,7 +72,7 @@ pub(crate) fn unmatched(file: &RawConfig) -> impl Iterator<Item = Diagnostic> {
 }
 
 /// All listeners with TLS. `Err` is the message for the operator.
-pub(crate) fn listeners(file: &RawConfig) -> Result<Vec<TlsFiles>, String> {
+pub(crate) fn listeners(file: &File) -> Result<Vec<TlsFiles>, String> {
     let mut all = entries(&file.tls, parse);
     all.errors.extend(unmatched(file));
     all.strict()

@@ -6,8 +6,8 @@
 use super::command::{Line, Token, is_or_fail};
 use super::name::listed;
 use super::{Flaw, general, has_variable};
+use crate::config::File;
 use crate::config::entry::check::{Method, Url, resembles_http_path};
-use crate::config::raw::RawConfig;
 use crate::text::secrets::{OMITTED, hide_credentials};
 use std::net::IpAddr;
 use std::ops::Range;
@@ -48,7 +48,7 @@ pub fn is_keyword(key: &str, text: &str) -> bool {
 }
 
 /// The warnings about all checks, each with its key.
-pub(super) fn lint(file: &RawConfig) -> Vec<(String, Flaw)> {
+pub(super) fn lint(file: &File) -> Vec<(String, Flaw)> {
     let mut found = Vec::new();
     let mut add = |key: String, flaw: Option<Flaw>| found.extend(flaw.map(|flaw| (key, flaw)));
 

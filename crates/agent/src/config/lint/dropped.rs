@@ -4,9 +4,10 @@
 //! Invariant: a warning names the earlier value's file and line, and never the value, which may be a secret.
 
 use super::effect::Located;
+use crate::config::File;
 use crate::config::decoder::Decoded;
 use crate::config::diagnostic::{Diagnostic, Severity};
-use crate::config::raw::{RawConfig, Record, Slot};
+use crate::config::raw::{Record, Slot};
 
 /// Settings that grant access. Whoever tries to undo one of them believes that this access has ended.
 pub(super) const GRANTS: [&str; 13] = [
@@ -34,7 +35,7 @@ enum Contribution {
 }
 
 /// Lints the sources of the settings `merged`.
-pub(super) fn lint(files: &[(String, Decoded)], flags: &RawConfig, merged: &RawConfig) -> Vec<Located> {
+pub(super) fn lint(files: &[(String, Decoded)], flags: &File, merged: &File) -> Vec<Located> {
     let sources: Vec<Vec<Contribution>> =
         files.iter().map(|(_, decoded)| of_file(decoded)).chain([of_flags(flags)]).collect();
 
@@ -67,17 +68,17 @@ pub(super) fn lint(files: &[(String, Decoded)], flags: &RawConfig, merged: &RawC
 }
 
 fn of_file(decoded: &Decoded) -> Vec<Contribution> {
-    let alone = RawConfig::merged([decoded.file.clone()], &RawConfig::default());
-    contributions(alone, RawConfig::KEYS.iter().map(|setting| decoded.has(setting.key)))
+    let alone = File::merged([decoded.file.clone()], &File::default());
+    contributions(alone, File::KEYS.iter().map(|setting| decoded.has(setting.key)))
 }
 
-fn of_flags(flags: &RawConfig) -> Vec<Contribution> {
+fn of_flags(flags: &File) -> Vec<Contribution> {
     let mut written = flags.clone();
-    contributions(RawConfig::merged([], flags), written.places().map(|(_, slot)| slot.is_set()))
+    contributions(File::merged([], flags), written.places().map(|(_, slot)| slot.is_set()))
 }
 
 /// Compares, row by row, what the merge keeps of one source with what is written there.
-fn contributions(mut kept: RawConfig, written: impl Iterator<Item = bool>) -> Vec<Contribution> {
+fn contributions(mut kept: File, written: impl Iterator<Item = bool>) -> Vec<Contribution> {
     let rows = kept.places().zip(written);
     rows.map(|((_, slot), is_written)| match (slot.is_set(), is_written) {
         (true, _) => Contribution::Kept,

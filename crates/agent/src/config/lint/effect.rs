@@ -13,15 +13,15 @@ use crate::config::entry::handler::Handler;
 use crate::config::entry::join::Target;
 use crate::config::entry::{service, site_check};
 use crate::config::origins::Origins;
-use crate::config::raw::{RawConfig, Record, Setting, Slot};
-use crate::config::values;
+use crate::config::raw::{Record, Setting, Slot};
+use crate::config::{File, values};
 use crate::limits::REMARKS;
 use crate::model::floating::Address;
 use std::net::IpAddr;
 use std::slice;
-use villein_core::internal::store::VoterList;
+use villein_core::store::VoterList;
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedSet, StableSort};
+use villein_sorted::{SortedSet, StableSort};
 
 /// A warning, with the key and the line that it has in its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct Located {
 }
 
 /// The warnings about these files, each with its path, and these flags. Harmful settings come first.
-pub fn lint(files: &[(String, Decoded)], flags: &RawConfig) -> Vec<Located> {
+pub fn lint(files: &[(String, Decoded)], flags: &File) -> Vec<Located> {
     let origins = Origins::new(files.to_vec(), flags);
     let config = origins.merged();
     let mut of_merged = unmet_needs(&config);
@@ -54,7 +54,7 @@ pub fn lint(files: &[(String, Decoded)], flags: &RawConfig) -> Vec<Located> {
 
 /// The note that `bootstrap_expect` is not the number of voters. It is for `validate` only, because an agent would
 /// repeat it after the operator has chosen more voters.
-pub fn voter_count(config: &RawConfig) -> Option<Diagnostic> {
+pub fn voter_count(config: &File) -> Option<Diagnostic> {
     let voters = VoterList::SIZE;
     let expected = config.bootstrap_expect.filter(|expected| *expected > i64::from(voters))?;
     let flaw = Flaw::new(
@@ -67,7 +67,7 @@ pub fn voter_count(config: &RawConfig) -> Option<Diagnostic> {
 }
 
 /// Checks the needs of all rows. An entry that cannot be parsed has an error already.
-pub(crate) fn unmet_needs(config: &RawConfig) -> Vec<Diagnostic> {
+pub(crate) fn unmet_needs(config: &File) -> Vec<Diagnostic> {
     let top = Context { config, checks: &[], duty: None };
     let mut found = of_record(config, "", top);
 
@@ -152,7 +152,7 @@ fn asks_for_something(setting: &Setting, slot: &Slot<'_>) -> bool {
 
 /// Finds join addresses that a duty moves. Either a host's own address is made to float, or hosts wait for an address
 /// that exists only after they have joined.
-fn floating_seeds(config: &RawConfig) -> Vec<Diagnostic> {
+fn floating_seeds(config: &File) -> Vec<Diagnostic> {
     let addresses = config.duties.iter().flat_map(|duty| &duty.addresses);
     let floating: SortedSet<IpAddr> =
         addresses.filter_map(|text| Some(text.to_string().parse::<Address>().ok()?.prefix.ip)).collect();

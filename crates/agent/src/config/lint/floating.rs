@@ -4,7 +4,8 @@
 //! (`leases.md 5`). A command that runs the script through another script is not recognised.
 
 use super::Flaw;
-use crate::config::raw::{RawConfig, RawDuty};
+use crate::config::File;
+use crate::config::raw::RawDuty;
 use crate::limits::ADDRESS_EXPIRY_DELAY;
 use villein_core::gotext::duration;
 use villein_core::time::Duration;
@@ -14,7 +15,7 @@ const LIFETIME: Duration = Duration::from_secs(2);
 const SHORT_LIFETIME: Duration = Duration::from_secs(1);
 
 /// Returns the key and the warning for each duty whose address can outlast its lease, or get lost unnoticed.
-pub(super) fn lint(file: &RawConfig) -> impl Iterator<Item = (String, Flaw)> {
+pub(super) fn lint(file: &File) -> impl Iterator<Item = (String, Flaw)> {
     file.duties.iter().enumerate().filter_map(|(at, duty)| {
         Some((format!("duties[{at}].run"), of_duty(duty, non_negative(file.lease_time_ns))?))
     })

@@ -4,36 +4,36 @@
 //! fails. This module sees only the text; the host adds the lints that need the machine. A warning may quote a command, so
 //! only clients that may read the log get its text. Invariant: a lint never changes a setting or shows a key or a token.
 
-pub(crate) mod address;
-pub(crate) mod check;
-pub(crate) mod command;
+pub mod address;
+pub mod check;
+pub mod command;
 mod dropped;
 pub mod effect;
-pub(crate) mod expression;
+pub mod expression;
 mod floating;
 mod mysql;
-pub(crate) mod name;
+pub mod name;
 pub mod needs;
-pub(crate) mod shebang;
+pub mod shebang;
 pub(crate) mod suspicious;
 pub(crate) mod type_hints;
 pub(crate) mod unknown_key;
 
 use self::address::Purpose;
 use self::suspicious::lint_invisible_ends;
+use crate::config::File;
 use crate::config::decoder::Problem;
 use crate::config::diagnostic::{Diagnostic, Severity};
 use crate::config::entry::check::Method;
 use crate::config::entry::handler::Handler;
 use crate::config::entry::{entries, service};
-use crate::config::raw::RawConfig;
 use crate::config::raw::{Record, Slot};
 use crate::limits::TOKEN_SHORT;
 use crate::model::service::endpoint;
 use crate::model::tags;
 use crate::text::secrets::hide_credentials;
+use villein_core::catalog::Size;
 use villein_core::gotext::duration;
-use villein_core::internal::catalog::Size;
 use villein_core::text::Secret;
 use villein_core::time::Duration;
 
@@ -129,7 +129,7 @@ impl Flaw {
 }
 
 /// All texts of these settings that have a kind and are UTF-8.
-pub fn values(file: &RawConfig) -> Vec<Value> {
+pub fn values(file: &File) -> Vec<Value> {
     let mut found = Vec::new();
     walk(&mut file.clone(), "", &mut |key, slot| {
         let Some(kind) = Kind::of(key) else { return };
@@ -161,7 +161,7 @@ pub fn values(file: &RawConfig) -> Vec<Value> {
 }
 
 /// Warnings about merged settings that hold on every machine, without line numbers.
-pub fn lint(file: &RawConfig) -> Vec<Diagnostic> {
+pub fn lint(file: &File) -> Vec<Diagnostic> {
     let warning = |problem| Diagnostic::of(Severity::Warning, problem);
     let correction = |problem| Diagnostic { is_correction: true, ..warning(problem) };
     let of_value = |value: Value| {
@@ -218,7 +218,7 @@ fn short_token(key: &str, token: &Secret) -> Option<Problem> {
 }
 
 /// Checks that the services fit into the tags.
-fn of_services(file: &RawConfig) -> Option<Flaw> {
+fn of_services(file: &File) -> Option<Flaw> {
     let rules = Some(entries(&file.services, service::parse).parsed).filter(|all| !all.is_empty())?;
     let size = rules.iter().fold(Size::default(), |size, rule| size + Size::of(&rule.endpoint.listed()));
     if !size.fits(Size::HOST) {
@@ -238,13 +238,15 @@ fn of_services(file: &RawConfig) -> Option<Flaw> {
     let excess = tags::excess(&crate::config::values::tags(file).ok()?, &services, 5);
     (excess > 0).then(|| {
         Flaw::new(
-            format!("and tags together exceed the size limit by {excess} bytes, so Serf and releases before 0.4 do not see all services"),
+            format!(
+                "and tags together exceed the size limit by {excess} bytes, so Serf does not see all services"
+            ),
             tags::TAGS_TOO_LONG_REMEDY,
         )
     })
 }
 
-fn lint_value(Value { key, kind, text, .. }: &Value, file: &RawConfig) -> Option<Flaw> {
+fn lint_value(Value { key, kind, text, .. }: &Value, file: &File) -> Option<Flaw> {
     let unfilled = |remedy: &str| {
         has_variable(text).then(|| Flaw::new(format!("the variable in '{text}' is not expanded"), remedy))
     };
@@ -319,7 +321,7 @@ mod tests {
     #[test]
     fn every_command_address_and_path_of_the_table_has_a_kind() {
         let tables = [
-            ("", RawConfig::KEYS),
+            ("", File::KEYS),
             ("files.", RawFile::KEYS),
             ("checks.", RawCheck::KEYS),
             ("duties.", RawDuty::KEYS),

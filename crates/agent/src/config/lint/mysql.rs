@@ -1,14 +1,14 @@
 //! Lints the checks that get their host [banned by MySQL](crate::model::mysql).
 
 use super::Flaw;
+use crate::config::File;
 use crate::config::entry::check::{self, CheckRule, Method};
 use crate::config::entry::service;
-use crate::config::raw::RawConfig;
 use crate::model::mysql;
 use std::net::IpAddr;
 
 /// The warnings, each with its key. What cannot be parsed has an error already.
-pub(super) fn lint(file: &RawConfig) -> Vec<(String, Flaw)> {
+pub(super) fn lint(file: &File) -> Vec<(String, Flaw)> {
     let mut found = Vec::new();
     let mut add =
         |key: String, host: Option<String>| found.extend(host.map(|host| (key, ban_warning(&host))));

@@ -3,7 +3,7 @@
 //! Invariant: a name is only suggested, never substituted.
 
 use super::Flaw;
-use crate::config::raw::RawConfig;
+use crate::config::File;
 use crate::limits::PROPOSED_NAMES;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::character::{is_blank, plain};
@@ -61,7 +61,7 @@ pub fn is_like(one: &str, other: &str) -> bool {
 }
 
 /// Lints an entry of `lease_voters`.
-pub(super) fn of_voter(text: &str, file: &RawConfig) -> Option<Flaw> {
+pub(super) fn of_voter(text: &str, file: &File) -> Option<Flaw> {
     const LOOK: &str = "write each voter's node name as 'villein members' shows it";
     let own = file.node_name.as_ref().map(Text::to_string).unwrap_or_default();
     let meant = names(text);

@@ -8,8 +8,7 @@ use crate::config::enrollment::{may_have_store, snapshot_path};
 use crate::config::entry::check::{CheckRule, Method};
 use crate::config::entry::docker;
 use crate::config::entry::duty::DutyRule;
-use crate::config::raw::RawConfig;
-use crate::config::values;
+use crate::config::{File, values};
 use villein_core::text::Text;
 
 /// The remedy for a duty that was meant to run at certain times.
@@ -31,7 +30,7 @@ pub struct Need {
 /// What a condition can look at.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
-    pub(super) config: &'a RawConfig,
+    pub(super) config: &'a File,
     /// The checks that the keys of this list entry apply to.
     pub(super) checks: &'a [CheckRule],
     pub(super) duty: Option<&'a DutyRule>,
@@ -246,7 +245,7 @@ pub(crate) const TEMPLATE: Need = Need::reported_elsewhere("'template'");
 pub(crate) const HOSTS_FORMAT: Need = Need::reported_elsewhere("the format 'hosts'");
 pub(crate) const PROMETHEUS_FORMAT: Need = Need::reported_elsewhere("the format 'prometheus'");
 
-fn serves_consul(config: &RawConfig) -> bool {
+fn serves_consul(config: &File) -> bool {
     !config.consul_addr.is_empty() || config.catalog_socket.is_some()
 }
 
@@ -254,7 +253,7 @@ fn has_tcp(addresses: &[Text]) -> bool {
     addresses.iter().any(|address| !address.starts_with(b"unix:"))
 }
 
-fn has_events_file(config: &RawConfig) -> bool {
+fn has_events_file(config: &File) -> bool {
     match &config.events_file {
         Some(path) => path.as_os_str() != "/dev/null",
         None => config.snapshot_path.is_some(),

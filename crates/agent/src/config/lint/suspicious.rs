@@ -4,9 +4,10 @@
 //! The values are left unchanged. Two names that differ by a space look the same to people, but never compare equal.
 //! Settings whose parser trims or rejects such characters are not checked here.
 
+use crate::config::File;
 use crate::config::decoder::Problem;
 use crate::config::entry::handler::{Handler, HandlerSpec};
-use crate::config::raw::{RawConfig, Record, Slot};
+use crate::config::raw::{Record, Slot};
 use villein_core::character;
 use villein_core::crypto::{decode_base64, is_hex};
 use villein_core::text::Text;
@@ -24,7 +25,7 @@ const KEYS: [&str; 9] = [
 ];
 
 /// Finds suspicious values in these settings, without line numbers.
-pub(crate) fn lint_source(file: &RawConfig) -> Vec<Problem> {
+pub(crate) fn lint_source(file: &File) -> Vec<Problem> {
     let mut file = file.clone();
     let mut found = Vec::new();
     for (setting, slot) in file.places() {
@@ -104,7 +105,7 @@ mod tests {
 
     #[test]
     fn ends_that_nobody_sees_are_told() {
-        let file = RawConfig {
+        let file = File {
             node_name: Some("web-1\u{3000}".into()),
             tags: vec![
                 ("role ".into(), " web".into()),
@@ -114,7 +115,7 @@ mod tests {
             rpc_auth: Some("token\n".into()),
             tags_file: Some("/t ".into()),
             bind: Some("127.0.0.1 ".into()),
-            ..RawConfig::default()
+            ..File::default()
         };
         let told: Vec<String> = lint_source(&file).iter().map(|odd| odd.in_file("f")).collect();
         let text = "with an invisible character";
@@ -129,17 +130,17 @@ mod tests {
                 format!("f: 'rpc_auth': it ends {text}: line break: {remedy}"),
             ]
         );
-        assert_eq!(lint_source(&RawConfig { node_name: Some("".into()), ..RawConfig::default() }), []);
+        assert_eq!(lint_source(&File { node_name: Some("".into()), ..File::default() }), []);
     }
 
     #[test]
     fn no_key_and_no_event_are_told() {
-        let file = RawConfig {
+        let file = File {
             encrypt_key: Some("".into()),
             event_handlers: ["user=a.sh", "user:dep*=b.sh"]
                 .map(|line| HandlerSpec::Line(line.into()))
                 .to_vec(),
-            ..RawConfig::default()
+            ..File::default()
         };
         let told: Vec<String> = lint_source(&file).iter().map(|odd| odd.in_file("f")).collect();
         let expected = [

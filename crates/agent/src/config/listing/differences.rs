@@ -5,9 +5,9 @@
 
 use super::leaves::{HIDDEN, leaves};
 use super::setting_of;
-use crate::config::raw::RawConfig;
+use crate::config::File;
 use serde_json::Value;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The keys that can name an entry, the best first.
 const NAMES: [&str; 5] = ["id", "name", "path", "address", "command"];
@@ -26,7 +26,7 @@ pub(crate) struct Difference {
 type Place = (String, String);
 
 /// Each setting that differs has at least one difference, even if only a secret or an order does.
-pub(crate) fn between(old: &RawConfig, new: &RawConfig) -> Vec<Difference> {
+pub(crate) fn between(old: &File, new: &File) -> Vec<Difference> {
     let before = places(old);
     let after = places(new);
     let all: SortedSet<&Place> = before.keys().chain(after.keys()).collect();
@@ -64,7 +64,7 @@ pub(crate) fn between(old: &RawConfig, new: &RawConfig) -> Vec<Difference> {
     differences
 }
 
-fn places(config: &RawConfig) -> SortedMap<Place, Value> {
+fn places(config: &File) -> SortedMap<Place, Value> {
     let values: SortedMap<String, Value> = leaves(&mut config.clone()).into_iter().collect();
     values.iter().map(|(key, value)| (place(key, value, &values), value.clone())).collect()
 }

@@ -2,10 +2,11 @@
 //!
 //! Invariant: nothing here reads the bytes of a `Secret`.
 
+use crate::config::File;
 use crate::config::entry::exec::AuthorizedKey;
 use crate::config::entry::handler::HandlerSpec;
 use crate::config::lint::walk;
-use crate::config::raw::{RawConfig, Slot};
+use crate::config::raw::Slot;
 use crate::model::join_token::JoinToken;
 use crate::text::secrets::{hide_credentials, hide_key_as_path};
 use serde_json::Value;
@@ -13,13 +14,13 @@ use std::path::Path;
 use villein_core::gotext;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Stands for a key or a token.
 pub(crate) const HIDDEN: &str = "(hidden)";
 
 /// All values that are set, with their keys.
-pub(super) fn leaves(config: &mut RawConfig) -> Vec<(String, Value)> {
+pub(super) fn leaves(config: &mut File) -> Vec<(String, Value)> {
     let mut all = Vec::new();
     walk(config, "", &mut |key, slot| {
         let mut put = |suffix: &str, value: Option<Value>| {

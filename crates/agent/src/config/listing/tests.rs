@@ -22,7 +22,7 @@ const PUBLIC: &str = "
     duties.leader_check duties.statuses duties.standby";
 
 /// The settings in effect, as `KEY=VALUE SOURCE:LINE`. The files are called `a`, `b` and so on.
-fn listed(texts: &[&str], flags: &RawConfig) -> Vec<String> {
+fn listed(texts: &[&str], flags: &File) -> Vec<String> {
     let file = |(name, text): (char, &&str)| ConfigFile { path: name.into(), bytes: text.as_bytes().into() };
     let files: Vec<ConfigFile> = ('a'..).zip(texts).map(file).collect();
     let reply = Listing::new(&files, flags).expect("the files are valid").into_reply();
@@ -63,7 +63,7 @@ fn filled<R: Record>() -> R {
 
 #[test]
 fn every_setting_is_listed_and_only_public_text_is_printed() {
-    let mut config: RawConfig = filled();
+    let mut config: File = filled();
     let rows = Listing::new(&[], &config).expect("there are no files").into_reply().settings;
 
     let mut settings = 0;
@@ -84,7 +84,7 @@ fn value_that_overrides_nothing_is_not_the_source() {
         r#"{"node_name": "x", "replay_on_join": true, "rpc_auth": "s", "away_time": "1m", "enable_syslog": true}"#,
         r#"{"node_name": "", "replay_on_join": false, "rpc_auth": "", "away_time": "0"}"#,
     ];
-    let flags = RawConfig { enable_syslog: Some(false), ..RawConfig::default() };
+    let flags = File { enable_syslog: Some(false), ..File::default() };
     let expected = [
         r#"node_name="x" a:1"#,
         r#"rpc_auth="(hidden)" a:1"#,
@@ -104,7 +104,7 @@ fn elements_of_merged_lists_keep_their_sources() {
              "addresses": "10.0.0.9"}]}"#,
         r#"{"lease_voters": ["y"]}"#,
     ];
-    let flags = RawConfig { retry_join: vec!["y".into()], ..RawConfig::default() };
+    let flags = File { retry_join: vec!["y".into()], ..File::default() };
     let expected = [
         r#"tags[0]="y" b:1"#,
         r#"tags[1]="x" a:1"#,
@@ -124,7 +124,7 @@ fn values_that_the_agent_corrects_are_listed_as_it_uses_them() {
     let file = r#"{"role": "db", "tags": {"role": "web", "villein_out": "x"}, "retry_interval": "5ms",
         "reconnect_timeout": "48h", "snapshot_path": "/dev/null"}"#;
     let expected = [r#"role="db" a:1"#, r#"retry_interval="1s" a:1"#, r#"reconnect_timeout="48h" a:2"#];
-    assert_eq!(listed(&[file], &RawConfig::default()), expected);
+    assert_eq!(listed(&[file], &File::default()), expected);
 }
 
 #[test]
@@ -140,6 +140,6 @@ fn recognisable_secrets_in_public_settings_are_hidden() {
     let file = r#"{"keyring_file": "canaryP7efFrNKe5WCQvXg==",
         "event_handlers": [{"command": "curl -H 'Authorization: Bearer canary' x"}],
         "services": [{"check": "http://:80/?token=canary", "headers": {"Host": "shop", "X-Pass": "canary"}}]}"#;
-    let all = listed(&[file], &RawConfig::default()).join("\n");
+    let all = listed(&[file], &File::default()).join("\n");
     assert!(!all.contains("canary") && all.contains(r#"headers[Host]="shop""#), "{all}");
 }

@@ -1,7 +1,7 @@
 //! A configured command that a feature runs with a timeout, such as a check. Unlike a handler it gets no event.
 
 pub(crate) mod output;
-pub(crate) mod timeout;
+pub mod timeout;
 
 use self::output::explained;
 use self::timeout::{Enforced, Limit, reason, redacted};

@@ -18,11 +18,11 @@ use crate::config::Settings;
 use crate::cx::Cx;
 use crate::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
 use crate::model::contact::StaleReason;
-use villein_core::internal::{Snapshot, earliest, is_gone};
 use villein_core::note::Level;
+use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
-use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_core::time::{Duration, Instant, earliest};
+use villein_sorted::SortedMap;
 
 /// Observations of an agent about its cluster.
 #[derive(Debug)]
@@ -109,7 +109,7 @@ impl Connectivity {
     }
 
     pub(crate) fn on_program_refuses(&mut self, name: Text, cx: &Cx<'_>) {
-        let is_live = !is_gone(cx.node, &name);
+        let is_live = !cx.node.is_gone(&name);
         if cx.node.absence(&name).is_none() && self.exited.insert(name, cx.clock.now).is_none() && is_live {
             self.others = self.others.saturating_sub(1);
         }
@@ -171,8 +171,8 @@ impl Connectivity {
         }
         self.is_mute = is_mute && misses_any;
         // A member that stays alive without refusing has started again.
-        self.exited.retain(|name, at| is_gone(cx.node, name) || now.since(*at) < self.patience * 2);
-        let dying = self.exited.keys().filter(|name| !is_gone(cx.node, name)).count();
+        self.exited.retain(|name, at| cx.node.is_gone(name) || now.since(*at) < self.patience * 2);
+        let dying = self.exited.keys().filter(|name| !cx.node.is_gone(name)).count();
         self.others = cx.node.live_nodes().saturating_sub(1 + dying);
     }
 

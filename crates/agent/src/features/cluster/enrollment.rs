@@ -12,13 +12,12 @@ use crate::limits::JOIN_TOKEN_ADDRESSES;
 use crate::model::join_token::{ClusterRef, JoinToken};
 use std::path::PathBuf;
 use villein_core::crypto::{Key, Keyring};
-use villein_core::internal::expelled;
-use villein_core::internal::store::are_related;
 use villein_core::member::Status;
+use villein_core::store::are_related;
 use villein_core::text::Secret;
 use villein_rpc::Reply;
 use villein_rpc::enrollment::Token;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 const OTHER_CLUSTER: &str =
     "this host belongs to another cluster: run 'villein voters reset' to leave it first";
@@ -46,7 +45,7 @@ pub(super) struct Plan {
 /// Answers the request `token`.
 pub(super) fn token(cx: &Cx<'_>) -> Response {
     let refuse = |why: &str| Response::Done(Err(why.to_owned()));
-    if expelled(cx.node).is_some() {
+    if cx.node.expelled().is_some() {
         return refuse(SEALED);
     }
     let Some(store) = cx.voters.store() else {
@@ -72,7 +71,7 @@ pub(super) fn token(cx: &Cx<'_>) -> Response {
 pub(super) fn plan(change: &EnrollmentChange, cx: &Cx<'_>) -> Result<Option<(PathBuf, Plan)>, String> {
     let plan = match change {
         EnrollmentChange::Encrypt(key) => encrypt(key.reveal(), cx)?,
-        EnrollmentChange::Join(_) if expelled(cx.node).is_some() => return Err(SEALED.into()),
+        EnrollmentChange::Join(_) if cx.node.expelled().is_some() => return Err(SEALED.into()),
         EnrollmentChange::Join(text) => {
             join(JoinToken::decode(text.reveal()).map_err(|why| why.to_string())?, cx)?
         }

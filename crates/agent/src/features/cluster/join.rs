@@ -18,11 +18,10 @@ use std::iter::Peekable;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::exchange_error::ExchangeError;
-use villein_core::internal::members_at;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// All running joins.
 #[derive(Debug, Default)]
@@ -248,7 +247,8 @@ impl Join {
     /// which is enough to find the members behind them.
     fn leave_members_alone(&mut self, draw: u64, cx: &Cx<'_>) {
         let is_live = |addr| {
-            members_at(cx.node, addr)
+            cx.node
+                .members_at(addr)
                 .any(|member| member.status == Status::Alive && !cx.node.awaits(&member.name))
         };
         let mut known = SortedSet::from_iter([cx.settings.advertised()]);
@@ -286,7 +286,7 @@ impl Join {
             answered.remove(addr);
         }
         if !answered.is_empty() {
-            *found = answered.into_iter().find(|addr| members_at(cx.node, *addr).next().is_none());
+            *found = answered.into_iter().find(|addr| cx.node.members_at(*addr).next().is_none());
         }
     }
 

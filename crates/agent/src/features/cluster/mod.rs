@@ -41,14 +41,14 @@ use crate::model::tags::TagChange;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::command::Reply;
 use villein_core::crypto::Key;
-use villein_core::internal::{Snapshot, earliest};
 use villein_core::io::StreamId;
 use villein_core::mdns;
 use villein_core::member::{CallNews, Tags};
+use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Instant, earliest};
 use villein_rpc::expel::Expel;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The cluster feature.
 #[derive(Debug)]

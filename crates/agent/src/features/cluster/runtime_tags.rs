@@ -17,7 +17,7 @@ use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::wire::serf::encode_meta;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Stands for a tag that is not there.
 const NONE: &str = "-";

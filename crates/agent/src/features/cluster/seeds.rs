@@ -15,12 +15,11 @@ use crate::cx::effect::{Effect, JoinOutcome, JoinPurpose, ReplyTo};
 use crate::limits::{BOOTSTRAP_DIALERS, FIRST_RETRY, HEALING_PATIENCE, SLOW_LOOKUP};
 use villein_core::command::Command;
 use villein_core::gotext;
-use villein_core::internal::earliest;
 use villein_core::limits::{SEED, SEEDS};
 use villein_core::note::Level;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
-use villein_core::time::{Duration, Instant};
+use villein_core::time::{Duration, Instant, earliest};
 
 /// The seeds of one agent.
 #[derive(Debug)]

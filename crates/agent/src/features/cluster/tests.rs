@@ -8,7 +8,7 @@ use crate::model::contact::{ConnectFailure, StaleReason};
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::exchange_error::ExchangeError;
-use villein_core::internal::Snapshot;
+use villein_core::snapshot::Snapshot;
 use villein_core::time::Instant;
 
 fn start(config: Settings) -> (Cluster, TestCx) {

@@ -13,7 +13,7 @@ use crate::io::{Conn, ConnOp, Outbox};
 use crate::limits::{DNS_HELD, DNS_HOLD};
 use std::net::SocketAddr;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// The queries and connections that wait.
 #[derive(Debug)]

@@ -32,9 +32,9 @@ use crate::io::{ConnEvent, Outbox, ResolveId, Socket};
 use crate::limits::{DNS_CONNECTIONS, DNS_IDLE};
 use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
-use villein_core::internal::MemberHead;
+use villein_core::member::MemberHead;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;

@@ -10,7 +10,7 @@ use crate::io::{Lookup, Outbox, ResolveId};
 use crate::limits::{DNS_TARGET_FRESH, DNS_TARGET_LOOKUPS, DNS_TARGET_USABLE, DNS_TARGET_WAIT, DNS_TARGETS};
 use std::net::{IpAddr, SocketAddr};
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The first ID of these lookups. Joins count theirs from 0.
 const FIRST_LOOKUP: u64 = 1 << 63;

@@ -11,11 +11,10 @@ use crate::limits::{DNS_CHANGES_SLICE, DNS_DISTANCES_SLICE, DNS_INDEX_AGE};
 use crate::model::service::Provider;
 use std::sync::Arc;
 use villein_core::Node;
-use villein_core::internal::{MemberHead, verifies_views};
-use villein_core::member::Absence;
+use villein_core::member::{Absence, MemberHead};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Updates {
@@ -70,7 +69,7 @@ impl Updates {
             index.set(&name, self.source(&name, cx), distance(&name, cx.node));
         }
         debug_assert!(
-            !verifies_views(cx.node) || !self.changed.is_empty() || index.is_like(&self.rebuilt(cx)),
+            !cx.node.verifies_views() || !self.changed.is_empty() || index.is_like(&self.rebuilt(cx)),
             "the DNS index follows the members"
         );
     }

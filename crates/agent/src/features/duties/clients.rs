@@ -6,7 +6,7 @@ use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::io::Conn;
 use crate::text::escape;
-use villein_core::internal::election::{self, LeaseNumber};
+use villein_core::election::{self, LeaseNumber};
 use villein_core::lease::{self, Grip, Want, WantId};
 use villein_core::note::Level;
 use villein_core::text::Text;

@@ -23,7 +23,7 @@ use villein_core::time::Instant;
 use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Ability, LockState};
 use villein_rpc::response::LeaseRecord;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Why a standby whose guard is frozen cannot take over.
 pub(super) const FROZEN: &str = "its lock-guard process does not respond; send it SIGCONT, or else SIGKILL";

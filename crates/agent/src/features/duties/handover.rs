@@ -14,13 +14,13 @@ use crate::limits::MOVE_TIMEOUT;
 use crate::model::leaders::{Table, Term};
 use crate::model::peer::{PeerMessage, trailer};
 use crate::text::escape;
-use villein_core::internal::election::LeaseNumber;
+use villein_core::election::LeaseNumber;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply;
 use villein_rpc::duties::{MoveDuty, Moved};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The requests in progress. A connection has at most one, because its client waits for the reply.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Voters that are missing, each with the time of the next warning.
 #[derive(Debug, Default)]

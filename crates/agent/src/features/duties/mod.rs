@@ -11,7 +11,7 @@
 
 mod clients;
 mod elections;
-pub(crate) mod guard;
+pub mod guard;
 mod guards;
 mod handover;
 mod input;
@@ -26,11 +26,11 @@ mod report;
 mod routes;
 mod shared_checks;
 mod shutdown;
-pub(crate) mod standbys;
+pub mod standbys;
 mod start_watch;
 mod storage;
 mod summary;
-pub(crate) mod supervisor;
+pub mod supervisor;
 mod voters;
 
 use self::elections::Elections;
@@ -62,16 +62,14 @@ use crate::model::peer::{KnownLeases, PeerMessage, trailer};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
-use villein_core::internal::lease::set_time_of_day;
-use villein_core::internal::{earliest, is_expelled};
 use villein_core::io::StreamId;
-use villein_core::lease::{self, Leases, WantId};
+use villein_core::lease::{self, Leases, WantId, set_time_of_day};
 use villein_core::member::{CallNews, Member, MemberEventKind};
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_core::time::{Duration, Instant};
+use villein_core::time::{Duration, Instant, earliest};
 use villein_rpc::response::{Held, LeaseRecord, Parting, Voter};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// First bytes of a message about leases. Other messages between agents begin with the number of a test, which is random.
 pub(crate) const LEASE_MARK: [u8; 8] = [0; 8];
@@ -339,7 +337,7 @@ impl Duties {
                 PeerMessage::Lease { from, .. }
                 | PeerMessage::Advert { from, .. }
                 | PeerMessage::QuorumOffer { from, .. },
-            ) if is_expelled(cx.node, from) => {}
+            ) if cx.node.is_expelled(from) => {}
             Some(PeerMessage::Advert { from, duty, advert }) => {
                 self.on_advert((from, sender), duty, advert, cx);
             }

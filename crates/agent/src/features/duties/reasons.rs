@@ -8,7 +8,7 @@ use villein_core::gotext::duration;
 use villein_core::lease::Why;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The reason, with a remedy if the reader may be able to do something.
 pub(super) fn describe(why: &Why, silent: &SortedMap<Text, Instant>, cx: &Cx<'_>) -> String {

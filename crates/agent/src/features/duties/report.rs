@@ -10,16 +10,16 @@ use crate::model::elections::ElectionView;
 use crate::model::leaders::Table;
 use crate::model::peer::{KnownLeases, Offer, PeerMessage};
 use std::net::IpAddr;
-use villein_core::internal::catalog::Lists;
-use villein_core::internal::election::LeaseNumber;
-use villein_core::internal::lease::blank_wait;
-use villein_core::internal::store::{LeaseStatus, lease_status, uses_other_list};
+use villein_core::catalog::Lists;
+use villein_core::election::LeaseNumber;
+use villein_core::lease::blank_wait;
 use villein_core::member::Member;
+use villein_core::store::{LeaseStatus, lease_status, uses_other_list};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::request::Ability;
 use villein_rpc::response::DutyAddresses;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// State of the duties feature.
 #[derive(Clone, Copy, Debug)]

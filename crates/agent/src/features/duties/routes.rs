@@ -9,7 +9,7 @@ use crate::limits::LEASE_WAYS;
 use std::net::SocketAddr;
 use villein_core::member::PeerKind;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Addresses of agents by name.
 #[derive(Debug, Default)]

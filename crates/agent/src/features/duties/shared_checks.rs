@@ -7,11 +7,10 @@
 //! Invariant: each of those hosts has passed [`SHARED_PASSES`] runs in a row after it saw that the others pass. So a former
 //! primary whose last result is merely old proves nothing.
 
-use super::Duties;
 use super::guard::protocol;
 use super::guards::Guards;
 use super::offers::OfferTable;
-use super::{LeaseState, launch};
+use super::{Duties, LeaseState, launch};
 use crate::config::entry::duty::DutyRule;
 use crate::cx::Cx;
 use crate::limits::SHARED_PASSES;
@@ -19,7 +18,7 @@ use crate::model::marker::{CheckStage, Marker};
 use crate::model::presence::Presence;
 use std::net::Ipv4Addr;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// The duties whose check this host has seen shared, each with the fingerprint of that check.

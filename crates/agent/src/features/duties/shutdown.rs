@@ -10,13 +10,12 @@ use crate::cx::Cx;
 use crate::limits::{CLEARING, CLEARING_STUCK};
 use crate::model::shutdown::{Departure, Ending};
 use crate::text::escape;
-use villein_core::internal::election;
-use villein_core::lease;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_core::{election, lease};
 use villein_rpc::response::LeaseRecord;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// End of the agent, as far as its duties are concerned.
 #[derive(Debug)]

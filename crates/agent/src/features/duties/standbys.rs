@@ -21,14 +21,13 @@ use crate::model::marker::Marker;
 use crate::model::out_of_service::{self, OutOfService};
 use crate::model::presence::Presence;
 use serde::{Deserialize, Serialize};
-use villein_core::internal::catalog::Lists;
-use villein_core::internal::membership;
+use villein_core::catalog::Lists;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
 use villein_rpc::response::Duty;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// First bytes of the file. The [`Peers`] follow in postcard, and since 0.8 the [`Proofs`], which earlier releases ignore.
 const MAGIC: &[u8] = b"villein standbys 1\n";
@@ -161,7 +160,7 @@ impl Standbys {
         }
 
         let now = cx.clock.now;
-        if self.reviewed == Some(membership(cx.node)) && self.review_at.is_none_or(|at| now < at) {
+        if self.reviewed == Some(cx.node.membership()) && self.review_at.is_none_or(|at| now < at) {
             return;
         }
 
@@ -199,7 +198,7 @@ impl Standbys {
             self.peers.insert(duty.name.clone(), peers);
         }
 
-        self.reviewed = Some(membership(cx.node));
+        self.reviewed = Some(cx.node.membership());
         self.review_at = self.next_review(cx);
         self.publish(offers, cx);
         self.save(cx);

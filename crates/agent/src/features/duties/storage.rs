@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use villein_core::lease::Input;
 use villein_core::note::Level;
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// What the files hold: the bound, and the longest time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

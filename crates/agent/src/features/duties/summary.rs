@@ -13,7 +13,7 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::Reply;
 use villein_rpc::response::{Duties, Duty, Holder, Stuck, VoterState};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// All leases of the cluster, as the voters know them.
 #[derive(Debug, Default)]

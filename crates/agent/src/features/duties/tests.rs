@@ -141,7 +141,7 @@ fn outdated_guard_is_reported_and_replaced_when_its_settings_change() {
     };
 
     for (revision, is_outdated) in [(None, true), (Some(0), true), (Some(1), true), (Some(2), false)] {
-        let mut test = TestCx::of(settings(1));
+        let mut test = TestCx::new(settings(1));
         test.settings.process_env.run_files = "run/n".into();
         let rule = test.settings.dynamic.duties[0].clone();
         let mut duties = Duties::new([1; 32]);

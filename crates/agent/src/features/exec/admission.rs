@@ -11,7 +11,6 @@ use crate::cx::Cx;
 use crate::model::peer::Request;
 use crate::model::records;
 use crate::text::escape;
-use villein_core::internal::expelled;
 
 const NO_KEYS: &str = "this host requires signed requests, but lists no key: add one to exec.authorized_keys, or set exec.require_signature to false to let all members run commands";
 pub(super) const UNKNOWN_HISTORY: &str = "this host cannot read from its state directory whether it has had signing keys: repair that, or set exec.require_signature";
@@ -62,7 +61,7 @@ pub(super) fn authorize<'a>(
     let signer = match evidence.proof {
         Some((nonce, proof)) => Some(verify(request, nonce, proof, cx).map_err(Refusal::Final)?),
         None if requires_signature => return Err(Refusal::Unsigned),
-        None if expelled(cx.node).is_some() => {
+        None if cx.node.expelled().is_some() => {
             return refuse(
                 "this host is sealed while its key is replaced, and has no exec.authorized_keys: see 'villein expel'",
             );

@@ -17,7 +17,7 @@ use villein_core::io::StreamId;
 use villein_core::member::{Absence, CallNews, PeerKind, Status};
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Text, request};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Refusal of a command for which there is no room.
 const TOO_MANY: &str = "this agent has too many commands in progress: run fewer at once (-at-once)";

@@ -23,7 +23,7 @@ use villein_core::member::CallNews;
 use villein_core::note::Level;
 use villein_core::rng::Rng;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 const UNSIGNED: &str = "this host runs only signed requests: use 'villein exec -signing-key=PATH'";
 const EXPIRED: &str = "the signature did not arrive in time: run the command again";

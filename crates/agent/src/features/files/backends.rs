@@ -10,8 +10,8 @@ use crate::model::service::Services;
 use crate::render::mentions::Mentions;
 use std::net::SocketAddr;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedSet;
-use villein_template::internal::Names;
+use villein_sorted::SortedSet;
+use villein_template::Names;
 
 /// An address to which a file sends traffic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

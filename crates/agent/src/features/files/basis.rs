@@ -17,14 +17,14 @@ use crate::render::Form;
 use crate::render::selector::{Choice, Chosen, choose_services};
 use std::borrow::Cow;
 use std::sync::Arc;
-use villein_core::internal::catalog::List;
-use villein_core::internal::{MemberHead, Snapshot};
-use villein_core::member::{Member, Status};
+use villein_core::catalog::List;
+use villein_core::member::{Member, MemberHead, Status};
+use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::response;
-use villein_sorted::internal::{SortedSet, StableSort};
-use villein_template::internal::Names;
+use villein_sorted::{SortedSet, StableSort};
+use villein_template::Names;
 
 /// What a file is made from.
 #[derive(Clone, Debug, Default)]

@@ -6,8 +6,7 @@
 use crate::cx::Cx;
 use crate::limits::LEAVE_GRACE;
 use villein_core::Node;
-use villein_core::internal::MemberHead;
-use villein_core::member::{Absence, Status};
+use villein_core::member::{Absence, MemberHead, Status};
 use villein_core::time::{Duration, Instant};
 
 /// Whether this member has left, but may only be rebooting or restarting.

@@ -7,20 +7,18 @@ use super::basis::{View, leaders};
 use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
 use crate::model::host::Host;
-use crate::model::https;
-use crate::model::out_of_service;
 use crate::model::records::{of_member, status};
 use crate::model::service::{Provider, SERVICES};
+use crate::model::{https, out_of_service};
 use crate::render::extras::Extras;
 use crate::render::selector::choose_services;
 use crate::render::{Contents, Form, keep_last};
 use std::net::IpAddr;
-use villein_core::internal::verifies_views;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_rpc::response;
-use villein_sorted::internal::SortedSet;
-use villein_template::internal::{Names, Reads};
+use villein_sorted::SortedSet;
+use villein_template::{Names, Reads};
 
 /// The inputs of one render.
 #[derive(Debug)]
@@ -82,7 +80,7 @@ impl Dependencies {
             selected: None,
         };
 
-        new.selected = verifies_views(cx.node).then(|| new.select(rule, &view.members, cx));
+        new.selected = cx.node.verifies_views().then(|| new.select(rule, &view.members, cx));
         if rule.choice.service().is_some() {
             new.verify(rule, cx);
         }
@@ -155,7 +153,7 @@ impl Dependencies {
 
     /// Checks the invariant of this module.
     pub(super) fn verify(&self, rule: &FileRule, cx: &Cx<'_>) {
-        if let Some(selected) = self.selected.as_ref().filter(|_| verifies_views(cx.node)) {
+        if let Some(selected) = self.selected.as_ref().filter(|_| cx.node.verifies_views()) {
             let members: Vec<_> = cx.node.members().map(|member| of_member(&member)).collect();
             debug_assert_eq!(*selected, self.select(rule, &members, cx), "a file follows all of its inputs");
         }

@@ -17,7 +17,7 @@ use crate::text::escape;
 use std::path::{Path, PathBuf};
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 #[derive(Debug, Default)]
 pub(super) struct DiskChecks {

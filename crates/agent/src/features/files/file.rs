@@ -33,12 +33,11 @@ use crate::text::escape;
 use std::path::Path;
 use std::sync::Arc;
 use villein_core::gotext;
-use villein_core::internal::{MemberHead, barred};
-use villein_core::member::{Member, Status};
+use villein_core::member::{Member, MemberHead, Status};
 use villein_core::note::Level;
 use villein_core::time::Duration;
-use villein_sorted::internal::{SortedMap, SortedSet};
-use villein_template::internal::Names;
+use villein_sorted::{SortedMap, SortedSet};
+use villein_template::Names;
 
 /// A file of the configuration.
 #[derive(Debug)]
@@ -400,7 +399,7 @@ impl GeneratedFile {
                 MemberHead::named(cx.node, name.as_bytes())
                     .is_none_or(|member| member.status == Status::Failed)
             });
-            barred(cx.node).for_each(|name| _ = lost.remove(&name.to_string()));
+            cx.node.barred().for_each(|name| _ = lost.remove(&name.to_string()));
             prometheus::keep(&mut contents, now.unwrap_or_default(), &lost);
         }
         Ok(contents)
@@ -455,7 +454,7 @@ impl GeneratedFile {
             keep_presumed(&mut chosen, &self.names, choice, form, cx);
         }
 
-        omit_expelled(&mut chosen, form, barred(cx.node));
+        omit_expelled(&mut chosen, form, cx.node.barred());
         if self.rule.omits_departed() {
             chosen.members.retain(|Host { member, .. }| {
                 member.status != Status::Left.name() || departed::may_return(&member.name, cx.node)

@@ -18,14 +18,13 @@ use crate::cx::child::output::explained;
 use crate::cx::child::timeout::redacted;
 use crate::cx::child::{Command, log_unredacted};
 use crate::cx::ids::FileOwner;
-use crate::io::Overwrite;
-use crate::io::{ChildId, ChildStatus, FileContents, FileId, FileOp};
+use crate::io::{ChildId, ChildStatus, FileContents, FileId, FileOp, Overwrite};
 use crate::limits::{FILE_LOOK, LOADED_AGAIN};
 use crate::model::contact::StaleReason;
 use std::path::{Path, PathBuf};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Files with the same `reload`, or one without.
 #[derive(Debug)]

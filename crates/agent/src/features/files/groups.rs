@@ -11,7 +11,7 @@ use crate::limits::FILE_ROUNDS;
 use crate::model::contact::StaleReason;
 use std::path::PathBuf;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Groups {

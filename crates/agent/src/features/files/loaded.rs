@@ -7,7 +7,7 @@ use crate::render::revision::Revision;
 use std::collections::VecDeque;
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 #[derive(Debug, Default)]
 pub(super) struct Loaded {

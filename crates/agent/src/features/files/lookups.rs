@@ -9,9 +9,9 @@ use super::verified;
 use crate::render::extras::{Lookup, Values};
 use crate::render::template::Template;
 use std::sync::Arc;
-use villein_core::internal::store::kv::Scope;
+use villein_core::store::kv::Scope;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// Why contents cannot be made, although nothing has failed.

@@ -11,7 +11,7 @@ use crate::io::{FileContents, FileId};
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Head of the list.
 const HEAD: &[u8] = b"# Files that villein has written\n";

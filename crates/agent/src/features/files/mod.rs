@@ -25,14 +25,14 @@ mod preview;
 mod program;
 mod provenance;
 mod report;
-pub(crate) mod round;
+pub mod round;
 mod schedule;
 mod secrets;
 mod shortage;
-pub(crate) mod values;
-pub(crate) mod verdicts;
+pub mod values;
+pub mod verdicts;
 mod verified;
-pub(crate) mod wanted_services;
+pub mod wanted_services;
 
 pub(crate) use self::backends::Backend;
 pub(crate) use self::basis::Proposal;
@@ -65,12 +65,12 @@ use crate::render::given_templates::GivenTemplates;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use villein_core::internal::Snapshot;
-use villein_core::internal::store::kv;
 use villein_core::member::{Member, Status};
+use villein_core::snapshot::Snapshot;
+use villein_core::store::kv;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// All generated files.
 #[derive(Debug, Default)]

@@ -10,7 +10,7 @@ use crate::limits::{MOUNTS_ANSWER, MOUNTS_INTERVAL, MOUNTS_OUTDATED, MOUNTS_PAUS
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Identifies the contents of a file by the time at which this agent has written them.
 type Version = Option<Instant>;

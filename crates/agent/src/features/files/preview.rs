@@ -2,15 +2,14 @@
 //!
 //! Invariant: it never writes the file, and never runs its `reload`. Its only write is the draft for `check`, which it removes.
 
-use super::Report;
 use super::basis::{Basis, Proposal};
 use super::file::GeneratedFile;
 use super::file::draft::{Draft, NoDraft};
 use super::group::{command_result, start_operation};
 use super::report::HoldReason;
 use super::round::{check_command, preview_path};
-use super::secrets;
 use super::verified::{Values, Verified};
+use super::{Report, secrets};
 use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
 use crate::cx::child::Command;
@@ -24,11 +23,11 @@ use crate::render::given_templates::GivenTemplate;
 use crate::render::template::Template;
 use std::path::Path;
 use std::sync::Arc;
-use villein_core::internal::catalog::List;
-use villein_core::internal::store::kv::{Error, Outcome, Scope};
+use villein_core::catalog::List;
 use villein_core::member::Member;
+use villein_core::store::kv::{Error, Outcome, Scope};
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 const OWNER: FileOwner = FileOwner::Reload;
 

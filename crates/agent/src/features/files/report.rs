@@ -17,10 +17,10 @@ use crate::render::template::Template;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use villein_core::internal::store::kv;
 use villein_core::member::Member;
+use villein_core::store::kv;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// State of all generated files.
 #[derive(Clone, Copy, Debug)]

@@ -4,7 +4,7 @@ use super::lookups::Lookups;
 use super::report::HoldReason;
 use super::verified::Values;
 use crate::model::encryption::{EncryptedPrefixes, has_header, is_in_scope};
-use villein_core::internal::store::kv::Scope;
+use villein_core::store::kv::Scope;
 
 /// The scopes whose values a running file gets, or would get if the store answered.
 pub(super) fn readable_scopes(running: &Lookups) -> Vec<Scope> {

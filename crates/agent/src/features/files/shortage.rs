@@ -10,7 +10,7 @@ use crate::model::records::of_member;
 use crate::model::service::Health;
 use villein_core::member::{Member, Status};
 use villein_rpc::response;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 pub(super) fn lacking(rule: &FileRule, cx: &Cx<'_>) -> Vec<Dependency> {
     if let Some(service) = rule.choice.service() {

@@ -4,11 +4,10 @@ use super::report::{FileReport, HoldReason};
 use super::{FileState, Files, Input};
 use crate::config::File;
 use crate::config::raw::RawFile;
-use crate::cx::testing::TestCx;
-use crate::cx::testing::configured;
+use crate::cx::testing::{TestCx, configured};
 use crate::io::{Action, FileId, Outbox};
 use crate::model::contact::StaleReason;
-use villein_core::internal::Snapshot;
+use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 
 fn start(at_least: i64) -> (Files, TestCx) {

@@ -13,10 +13,10 @@ use crate::io::{FileContents, FileId};
 use crate::limits::{CONSUL_WAIT, VALUE_WAIT};
 use crate::model::encryption::{EncryptedPrefixes, KeyFault};
 use std::sync::Arc;
-use villein_core::internal::store::encode;
-use villein_core::internal::store::kv::{Block, Error, Found, Outcome, Scope};
+use villein_core::store::encode;
+use villein_core::store::kv::{Block, Error, Found, Outcome, Scope};
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 use xxhash_rust::xxh64::xxh64;
 
 const MAGIC: &[u8] = b"villein values 1\n";

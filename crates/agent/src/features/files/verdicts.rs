@@ -13,7 +13,7 @@ use crate::limits::REJECTED_TEMPLATES;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use villein_core::wire::native;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// First bytes of the file. A list of hashes of paths, each with its [`Verdict`], follows in postcard.
 const MAGIC: &[u8] = b"villein file-verdicts 1\n";

@@ -7,9 +7,9 @@ use super::report::HoldReason;
 use crate::limits::UNVERIFIED_KEYS;
 use crate::model::encryption::{EncryptedPrefixes, Fault, KeyFault, has_header, is_in_scope};
 use std::sync::Arc;
-use villein_core::internal::store::kv::{Entry, Found, Item, Scope};
+use villein_core::store::kv::{Entry, Found, Item, Scope};
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The plain values of a scope, or why its files are held.
 pub(super) type Values = Result<Arc<Found>, HoldReason>;

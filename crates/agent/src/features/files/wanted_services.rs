@@ -16,8 +16,8 @@ use crate::render::template::Template;
 use serde::{Deserialize, Serialize};
 use villein_core::time::Instant;
 use villein_core::wire::native;
-use villein_sorted::internal::{SortedMap, SortedSet};
-use villein_template::internal::Names;
+use villein_sorted::{SortedMap, SortedSet};
+use villein_template::Names;
 
 /// First bytes of the file. A [`Saved`] follows in postcard.
 const MAGIC: &[u8] = b"villein file-services 1\n";

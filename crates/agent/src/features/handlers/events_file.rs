@@ -17,7 +17,7 @@ use crate::model::service::changes::EVENT;
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
 use villein_core::wire::native::append;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// First bytes of an events file, readable for a person who opens it.
 const MAGIC: &[u8] = b"villein events 1\n";

@@ -1,6 +1,6 @@
 //! Event handlers: their input, their queues and running scripts, and their responses to queries.
 
-pub(crate) mod events_file;
+pub mod events_file;
 mod invoke;
 mod report;
 mod reported;

@@ -5,7 +5,7 @@
 //! one reports each of them again, or as gone.
 
 use crate::model::service::Health;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The names of services by host, address and port, all as in a handler's input.
 #[derive(Debug, Default)]

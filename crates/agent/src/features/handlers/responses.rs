@@ -16,7 +16,7 @@ use villein_core::command::{Command, CommandError, Reply};
 use villein_core::member::QueryKey;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Queries that handlers are working on.
 #[derive(Debug, Default)]

@@ -11,7 +11,7 @@ use crate::model::service::check_state::Status;
 use crate::model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
 use crate::model::service::{SERVICES, Service};
 use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
-use villein_core::internal::catalog::{Instance, List, Size};
+use villein_core::catalog::{Instance, List, Size};
 use villein_core::member::Tags;
 use villein_core::note::Level;
 

@@ -12,8 +12,8 @@ use super::saved::{Author, SavedHealth};
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::io::{FileContents, FileId};
-use villein_core::internal::Owner;
-use villein_sorted::internal::SortedSet;
+use villein_core::snapshot::Owner;
+use villein_sorted::SortedSet;
 
 const HEADER: &str = "villein drains 1\n";
 

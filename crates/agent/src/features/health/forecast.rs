@@ -13,9 +13,9 @@ use crate::model::out_of_service::{self, Reason};
 use crate::model::service::endpoint::Endpoint;
 use crate::model::service::{Service, State};
 use crate::model::{marker, tags};
-use villein_core::internal::catalog::List;
+use villein_core::catalog::List;
 use villein_core::member::Tags;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Whether the checks that were tried have passed. All others are taken to stay as they are.
 #[derive(Debug, Default)]

@@ -51,14 +51,14 @@ use crate::model::service::check_state::CheckState;
 use crate::model::service::{self, SERVICES, State};
 use crate::model::tags::{self, TagChange, UNAVAILABLE_TAG};
 use crate::text::escape;
+use villein_core::catalog::List;
 use villein_core::command::{Command, Reply};
-use villein_core::internal::catalog::List;
 use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The health feature.
 #[derive(Debug, Default)]

@@ -17,7 +17,7 @@ use crate::model::service::check_state::CheckState;
 use crate::model::service::endpoint::Endpoint;
 use std::fmt;
 use std::net::IpAddr;
-use villein_core::internal::catalog::List;
+use villein_core::catalog::List;
 use villein_core::time::Instant;
 
 /// State of this host, its checks and its services.

@@ -22,7 +22,7 @@ use crate::model::service::endpoint::is_id;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::fmt;
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// A text that is not empty, and says nothing to any release.
 pub(super) const NOT_DRAINED: &str = "not drained";

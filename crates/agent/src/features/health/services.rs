@@ -20,7 +20,7 @@ use crate::model::service::endpoint::Endpoint;
 use villein_core::gotext::quote;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// All instances of this host.
 #[derive(Debug, Default)]

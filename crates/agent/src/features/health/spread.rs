@@ -9,7 +9,7 @@ use crate::limits::{
     CHECK_PHASE_STEP,
 };
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// The place of a check among those of its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,17 +1,14 @@
 //! The health feature alone.
 
 use super::{Blocker, CheckOutcome, Health, Input};
-use crate::config::File;
-use crate::config::Settings;
 use crate::config::entry::registration;
 use crate::config::entry::service::{ReportedState, Source};
 use crate::config::raw::RawCheck;
+use crate::config::{File, Settings};
 use crate::cx::effect::Effect;
 use crate::cx::request::Response;
-use crate::cx::testing::configured;
-use crate::cx::testing::{CLIENT, TestCx, config};
-use crate::internal::io::Action;
-use crate::io::{ChildStatus, Outbox};
+use crate::cx::testing::{CLIENT, TestCx, config, configured};
+use crate::io::{Action, ChildStatus, Outbox};
 use crate::model::drain::{Drain, INSTANCE_MARK};
 use crate::model::out_of_service::Reason;
 use crate::model::service::State;

@@ -10,9 +10,9 @@ use crate::model::marker;
 use crate::model::service::ServiceName;
 use crate::model::service::endpoint::{Endpoint, cluster_limit, host_limit};
 use crate::text::escape;
-use villein_core::internal::catalog::{Lists, Size};
+use villein_core::catalog::{Lists, Size};
 use villein_core::note::Level;
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// An instance, or why its description is invalid.
 pub(super) type Candidate = Result<ServiceRule, Rejection>;

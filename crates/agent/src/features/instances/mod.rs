@@ -6,7 +6,7 @@
 mod admission;
 mod check;
 mod countdown;
-pub(crate) mod docker;
+pub mod docker;
 mod registration;
 mod release_0_4;
 mod requests;
@@ -39,7 +39,7 @@ use crate::model::service::retirement::Retirement;
 use crate::model::service::twin::Twin;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The instances feature.
 #[derive(Debug, Default)]

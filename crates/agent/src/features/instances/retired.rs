@@ -8,7 +8,7 @@ use crate::limits::{CATALOG_SEARCH, RETIRED};
 use crate::model::marker::Marker;
 use crate::model::service::retirement::Retirement;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// By the name in lower case, each with the uptime at which it began.
 pub(super) type Declarations = SortedMap<String, (Retirement, Duration)>;

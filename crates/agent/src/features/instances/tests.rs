@@ -9,7 +9,7 @@ use crate::cx::state_file::StateFiles;
 use crate::cx::testing::{CLIENT, TestCx};
 use crate::io::{Action, FileOp};
 use crate::model::service::consul_check::{ConsulCheck, Heartbeat, Kind};
-use villein_core::internal::catalog::{List, Lists};
+use villein_core::catalog::{List, Lists};
 use villein_core::time::Duration;
 use villein_rpc::instances::Register;
 

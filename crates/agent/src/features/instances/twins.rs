@@ -15,7 +15,7 @@ use crate::model::service::endpoint::native_id;
 use crate::model::service::twin::Twin;
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// A registration that another one has removed.
 #[derive(Clone, Debug)]

@@ -4,8 +4,8 @@
 
 use crate::limits::{ACCOUNT_REQUEST_BYTES, ACCOUNT_REQUESTS, ACCOUNT_WATCHES};
 use crate::model::account::{Account, Ledger};
-use villein_core::internal::store::kv::{Limit, Request, Scope};
-use villein_sorted::internal::SortedMap;
+use villein_core::store::kv::{Limit, Request, Scope};
+use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Allowances {

@@ -5,8 +5,8 @@ use crate::cx::log::KEY_CHANGES;
 use crate::limits::PROBLEM_NAMES;
 use crate::model::account::Account;
 use crate::text::escape;
-use villein_core::internal::store::kv::{Change, Error, Outcome, Request, Verb};
 use villein_core::note::Level;
+use villein_core::store::kv::{Change, Error, Outcome, Request, Verb};
 use villein_core::text::Text;
 
 /// What is logged once a transaction has its outcome.

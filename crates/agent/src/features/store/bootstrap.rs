@@ -11,11 +11,11 @@ use crate::limits::{BOOTSTRAP_PATIENCE, BOOTSTRAP_PAUSE};
 use crate::text::escape;
 use crate::text::time::span;
 use std::net::SocketAddr;
-use villein_core::internal::store::{Command, Host};
 use villein_core::note::Level;
+use villein_core::store::{Command, Host};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Exists until this host knows of a store.
 #[derive(Debug)]

@@ -15,13 +15,13 @@ use crate::model::peer::PeerMessage;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
-use villein_core::internal::store::Envelope;
-use villein_core::internal::store::kv::PageId;
 use villein_core::io::StreamId;
 use villein_core::limits::NODES;
 use villein_core::member::CallNews;
+use villein_core::store::Envelope;
+use villein_core::store::kv::PageId;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Channels {

@@ -10,10 +10,10 @@ use crate::model::account::Account;
 use crate::model::encryption::{Decrypted, Decrypting, EncryptedPrefixes, Expected, Fault, KeyFault};
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
-use villein_core::internal::store::kv::{Found, Op, Query, Read, Request, Scope, Verb};
+use villein_core::store::kv::{Found, Op, Query, Read, Request, Scope, Verb};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Decryption {

@@ -6,14 +6,14 @@ use crate::model::problem::listed;
 use crate::model::voters::zone;
 use crate::text::escape;
 use crate::text::time::span;
-use villein_core::internal::store::kv::Usage;
-use villein_core::internal::store::{
+use villein_core::store::kv::Usage;
+use villein_core::store::{
     Link, Note, Observation, Outcome, Phase, Progress, Refusal, Role, Seat, Step, VoterList,
 };
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::voters::{VoterInfo, Voters};
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 pub(super) fn names(names: &[Text]) -> String {
     let mut names = names.to_vec();

@@ -7,12 +7,11 @@ use super::Store;
 use super::requests::Waiter;
 use crate::cx::Cx;
 use crate::limits::{STORE_REQUESTS, STORE_UNSEAT_PAUSE};
-use villein_core::internal::store::{Command, Request, VoterList};
-use villein_core::internal::{expelled, is_expelled};
+use villein_core::store::{Command, Request, VoterList};
 
 impl Store {
     pub(super) fn unseat_expelled(&mut self, cx: &mut Cx<'_>) {
-        let leader = self.link.as_deref().filter(|link| expelled(cx.node).is_some() && link.leads());
+        let leader = self.link.as_deref().filter(|link| cx.node.expelled().is_some() && link.leads());
         let Some(request) = leader.and_then(|link| next_request(link.list()?, cx)) else {
             self.unseat_at = None;
             return;
@@ -28,9 +27,9 @@ impl Store {
 
 fn next_request(list: &VoterList, cx: &Cx<'_>) -> Option<Request> {
     // A pinned voter is never replaced, and a thief can pin its host.
-    if list.pins.iter().any(|name| is_expelled(cx.node, name)) {
+    if list.pins.iter().any(|name| cx.node.is_expelled(name)) {
         return Some(Request::Pin(Vec::new()));
     }
-    let seats = list.seats.iter().filter(|seat| is_expelled(cx.node, &seat.name));
+    let seats = list.seats.iter().filter(|seat| cx.node.is_expelled(&seat.name));
     seats.min_by_key(|seat| seat.is_evicted).map(|seat| Request::Evict(seat.name.clone()))
 }

@@ -4,8 +4,8 @@
 //! Invariant: no message overtakes another. A late ping would end a watch that it does not list yet.
 
 use crate::limits::STORE_PING_DELAY;
-use villein_core::internal::store::kv::Ask;
-use villein_core::internal::store::{ToReplica, frame};
+use villein_core::store::kv::Ask;
+use villein_core::store::{ToReplica, frame};
 use villein_core::time::Instant;
 
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ impl Feed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use villein_core::internal::store::kv::Asks;
+    use villein_core::store::kv::Asks;
 
     fn ping(from: &str) -> ToReplica {
         let asks = Asks { run: 1, asks: vec![(1, Ask::Ping(Vec::new()))], takes_parts: true };

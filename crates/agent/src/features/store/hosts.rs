@@ -8,12 +8,11 @@ use crate::limits::STORE_HOSTS_PAUSE;
 use crate::model::out_of_service::is_in_maintenance;
 use crate::model::presence::Presence;
 use crate::model::voters::zone;
-use villein_core::internal::store::{self, Host, HostChange, Link};
-use villein_core::internal::{is_expelled, verifies_views};
 use villein_core::member::{Member, Status};
+use villein_core::store::{self, Host, HostChange, Link};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The members as the leading replica has them.
 #[derive(Debug)]
@@ -56,7 +55,7 @@ impl SentHosts {
         }
 
         debug_assert!(
-            !verifies_views(cx.node)
+            !cx.node.verifies_views()
                 || self.hosts.values().eq(&hosts(cx)) && maintenance.iter().eq(&without_vote(cx)),
             "the replica's hosts follow the members"
         );
@@ -132,7 +131,7 @@ fn to_host(member: Member, cx: &Cx<'_>) -> Host {
         addr: member.socket_addr(),
         zone: zone(&member),
         is_alive: Presence::of_member(&member, cx.node) == Presence::Running
-            && !is_expelled(cx.node, &member.name),
+            && !cx.node.is_expelled(&member.name),
         name: member.name,
     }
 }
@@ -142,7 +141,7 @@ fn without_vote(cx: &Cx<'_>) -> Vec<Text> {
 }
 
 fn gets_no_vote(member: &Member, cx: &Cx<'_>) -> bool {
-    is_in_maintenance(member) || is_expelled(cx.node, &member.name)
+    is_in_maintenance(member) || cx.node.is_expelled(&member.name)
 }
 
 fn next_update(cx: &Cx<'_>) -> Instant {

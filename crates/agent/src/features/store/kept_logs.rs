@@ -5,7 +5,7 @@
 use crate::cx::Cx;
 use crate::limits::STORE_KEPT_LOGS_RECHECK;
 use crate::text::escape;
-use villein_core::internal::store::{Link, ReplicaId};
+use villein_core::store::{Link, ReplicaId};
 use villein_core::time::{Duration, Instant};
 
 /// Time for a replica to rename its log.

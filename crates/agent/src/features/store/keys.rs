@@ -12,13 +12,10 @@ use crate::cx::request::{KvAnswer, KvAsk, KvClient, RequestId};
 use crate::io::Conn;
 use crate::model::encryption::{Decrypted, Expected, KeyFault};
 use std::sync::Arc;
-use villein_core::internal::earliest;
-use villein_core::internal::store::Input;
-use villein_core::internal::store::kv::{
-    Block, Change, Error, Found, Limit, Outcome, Query, Read, Request, Usage,
-};
-use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_core::store::Input;
+use villein_core::store::kv::{Block, Change, Error, Found, Limit, Outcome, Query, Read, Request, Usage};
+use villein_core::time::{Instant, earliest};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Clients {

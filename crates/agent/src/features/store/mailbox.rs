@@ -6,9 +6,9 @@
 use crate::limits::STORE_ANSWER_WANTED;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use villein_core::internal::store::kv::PageId;
+use villein_core::store::kv::PageId;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 #[derive(Debug)]
 pub(super) struct Letter {

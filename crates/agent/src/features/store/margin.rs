@@ -10,11 +10,11 @@ use crate::cx::request::{RequestId, Response};
 use crate::limits::STORE_REQUESTS;
 use crate::model::elections;
 use crate::model::voters::stays;
-use villein_core::internal::store::{Command, Host, Intent, Link, Margin, Outcome, ProgressDetails, Request};
+use villein_core::store::{Command, Host, Intent, Link, Margin, Outcome, ProgressDetails, Request};
 use villein_core::text::Text;
 use villein_rpc::Reply;
 use villein_rpc::voters::{self, MarginFor, intent};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The clients that wait for the leader's answer, and for the survey of copies that runs beside it.
 #[derive(Debug, Default)]

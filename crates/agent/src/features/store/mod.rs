@@ -51,19 +51,18 @@ use crate::model::voters::Voters;
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Reply;
-use villein_core::internal::store::{
-    self, Action, Body, Config, DepartureKind, Envelope, Frames, Leadership, LeaseStatus, Link, Local, Note,
-    frame,
-};
-use villein_core::internal::{earliest, is_expelled};
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::note::Level;
 use villein_core::rng::Rng;
+use villein_core::store::{
+    self, Action, Body, Config, DepartureKind, Envelope, Frames, Leadership, LeaseStatus, Link, Local, Note,
+    frame,
+};
 use villein_core::text::Text;
-use villein_core::time::{Duration, Instant};
+use villein_core::time::{Duration, Instant, earliest};
 use villein_rpc::voters::{ChangeVoters, MarginFor};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Inputs of [`Store`].
 pub(crate) enum Input<'a> {
@@ -236,14 +235,14 @@ impl Store {
             Input::File(result) => self.on_file(result, cx),
             // A store needs encryption, and a forged list would end the static one for good.
             Input::Message(..) if cx.node.keyring().is_none() => {}
-            Input::Message(_, envelope) if is_expelled(cx.node, &envelope.from) => {}
+            Input::Message(_, envelope) if cx.node.is_expelled(&envelope.from) => {}
             Input::Message(from, envelope) => {
                 self.transport.learn(&envelope.from, from);
                 self.on_message(*envelope, cx);
             }
             Input::Call(call, news) => {
                 let envelope = self.transport.channels.on_call(call, news, cx);
-                if let Some(envelope) = envelope.filter(|envelope| !is_expelled(cx.node, &envelope.from)) {
+                if let Some(envelope) = envelope.filter(|envelope| !cx.node.is_expelled(&envelope.from)) {
                     self.on_message(envelope, cx);
                 }
             }

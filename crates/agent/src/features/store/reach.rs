@@ -1,8 +1,8 @@
 //! Whether this host can use the store, going by what it hears from the voters, and by the outcomes of its clients' requests.
 
 use crate::limits::{STORE_FAILURE_MEMORY, STORE_UNHEARD, STORE_UNKNOWN};
-use villein_core::internal::store::Link;
-use villein_core::internal::store::kv::{Error, Outcome};
+use villein_core::store::Link;
+use villein_core::store::kv::{Error, Outcome};
 use villein_core::time::Instant;
 
 #[derive(Debug, Default)]

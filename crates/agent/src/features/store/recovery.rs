@@ -3,7 +3,7 @@
 use crate::model::remedy;
 use crate::model::voters::describe_unowned;
 use crate::text::escape;
-use villein_core::internal::store::{Conflict, LogCopy, LogId, Position, Recovery};
+use villein_core::store::{Conflict, LogCopy, LogId, Position, Recovery};
 use villein_rpc::voters::VotersChanged;
 
 pub(super) fn plan(recovery: &Recovery, unix_seconds: i64) -> VotersChanged {

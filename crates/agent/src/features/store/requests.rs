@@ -10,13 +10,13 @@ use crate::cx::request::{RequestId, Response};
 use crate::limits::STORE_REQUESTS;
 use crate::model::presence::Presence;
 use crate::text::escape;
-use villein_core::internal::store::{self, Command, Link, Outcome, Refusal, Request};
 use villein_core::member::{Member, PeerKind};
 use villein_core::note::Level;
+use villein_core::store::{self, Command, Link, Outcome, Refusal, Request};
 use villein_core::text::Text;
 use villein_rpc::Reply;
 use villein_rpc::voters::{ChangeVoters, VotersChanged};
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// Who waits for each command of the link.
 #[derive(Debug, Default)]

@@ -7,11 +7,9 @@ use crate::limits::{TOKEN_CAPACITY, TOKEN_WINDOW};
 use crate::model::account::Account;
 use crate::model::kv::stores_value;
 use std::collections::VecDeque;
-use villein_core::internal::store::kv::{
-    Change, Entry, Found, Op, Query, Read, Request, Usage, Verb, limits,
-};
+use villein_core::store::kv::{Change, Entry, Found, Op, Query, Read, Request, Usage, Verb, limits};
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The writes of each token that may add to the store.
 #[derive(Debug, Default)]
@@ -128,7 +126,7 @@ fn fits(usage: Usage, room: Usage) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use villein_core::internal::store::kv::Item;
+    use villein_core::store::kv::Item;
 
     const TOKEN: Account = Account::Token(1);
 

@@ -11,14 +11,13 @@ use crate::limits::{LEASE_WAYS, STORE_PARTS_PACE, STORE_QUEUE};
 use crate::model::presence::Presence;
 use std::net::SocketAddr;
 use villein_core::command::Command;
-use villein_core::internal::store::VoterList;
-use villein_core::internal::store::kv::limits::DATAGRAM;
-use villein_core::internal::store::kv::{Asks, PageId};
-use villein_core::internal::{earliest, is_expelled};
 use villein_core::member::Versions;
+use villein_core::store::VoterList;
+use villein_core::store::kv::limits::DATAGRAM;
+use villein_core::store::kv::{Asks, PageId};
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_core::time::{Instant, earliest};
+use villein_sorted::SortedMap;
 
 /// First bytes of a datagram about the store.
 pub(crate) const STORE_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 2];
@@ -118,7 +117,7 @@ impl Transport {
 
     /// Voters find each other before the member list has them, and go on after it has given them up.
     fn address(&self, name: &Text, list: Option<&VoterList>, cx: &Cx<'_>) -> Option<SocketAddr> {
-        if !encrypts(cx) || is_expelled(cx.node, name) {
+        if !encrypts(cx) || cx.node.is_expelled(name) {
             return None;
         }
         match cx.node.member(name) {

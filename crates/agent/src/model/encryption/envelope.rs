@@ -7,7 +7,7 @@ use super::Fault;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use std::fmt;
-use villein_cipher::internal::{Cipher, NONCE, TAG};
+use villein_cipher::{Cipher, NONCE, TAG};
 
 /// It is not UTF-8, so no text begins with it, and the templates of earlier releases refuse it.
 const MAGIC: &[u8] = b"\xffvillein";

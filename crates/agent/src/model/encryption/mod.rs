@@ -16,9 +16,10 @@ pub(crate) use self::results::{Decrypted, Decrypting, Expected, is_in_scope};
 
 use self::envelope::Envelope;
 use super::kv::{is_below, stores_value, trees_overlap};
-use villein_core::internal::store::kv::{Op, Verb, limits};
+use villein_core::store::kv::{Op, Verb, limits};
 use villein_core::text::Text;
 
+/// The prefixes of the store whose values are encrypted, with this host's keys for them.
 #[derive(Debug, Default)]
 pub struct EncryptedPrefixes(pub(crate) Vec<Prefix>);
 

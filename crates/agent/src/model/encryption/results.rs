@@ -7,7 +7,7 @@ use super::{EncryptedPrefixes, Fault, KeyFault, has_header};
 use crate::limits::{ELEMENT_WORK, STEP_BYTES, STEP_WORK};
 use crate::model::kv::stores_value;
 use std::sync::Arc;
-use villein_core::internal::store::kv::{Change, Entry, Found, Item, Op, Query, Read, Request, Scope, Verb};
+use villein_core::store::kv::{Change, Entry, Found, Item, Op, Query, Read, Request, Scope, Verb};
 use villein_core::text::Text;
 
 /// What the result of a request may contain.

@@ -1,6 +1,6 @@
 use super::*;
 use std::sync::Arc;
-use villein_core::internal::store::kv::{Entry, Found, Item, Query, Read, Request, Scope};
+use villein_core::store::kv::{Entry, Found, Item, Query, Read, Request, Scope};
 
 fn key(id: &str) -> ValueKey {
     ValueKey::new(id, id.as_bytes())

@@ -5,7 +5,7 @@
 use super::{Address, MAIN_TABLE, Prefix, Route, RouteKey, default_metric};
 use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// `IFNAMSIZ` without the terminator.
 const INTERFACE_NAME: usize = 15;

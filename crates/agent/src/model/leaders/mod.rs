@@ -10,12 +10,12 @@ use crate::limits::{DUTY_NAME_RESERVED, DUTY_OUTAGE, TERM_REASON};
 use crate::text::time::span;
 use serde::{Deserialize, Serialize};
 use villein_core::Node;
-use villein_core::internal::election::LeaseNumber;
+use villein_core::election::LeaseNumber;
 use villein_core::limits::{LEASE_NAME, LEASE_PLACES, NAME};
 use villein_core::member::{Member, PeerKind, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// Begins the phrase of a leader that has given way to another. [`Reason`] has no variant for that, and agents of release 0.6
 /// could not decode a new one, so these words are part of the protocol.

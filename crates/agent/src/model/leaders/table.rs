@@ -6,7 +6,7 @@ use super::{Move, Term, TermId};
 use crate::limits::{DUTY_FLAPPING, TERMS, TERMS_PER_SLOT};
 use std::cmp::Reverse;
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// First bytes of the state file. The terms follow in postcard, and then perhaps a heartbeat, which 0.6 ignores.
 const MAGIC: &[u8] = b"villein leaders 1\n";

@@ -2,7 +2,7 @@
 //!
 //! The encoding is postcard, which is positional: new variants go last, and a new field needs a new message or a [`trailer`].
 
-pub(crate) mod trailer;
+pub mod trailer;
 
 use crate::io::{ChildStatus, raw};
 use crate::model::alerts::Exchange;
@@ -13,7 +13,7 @@ use crate::model::outages::Outages;
 use crate::model::problem::{Acceptance, Problem, ReleasedProblem};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
-use villein_core::internal::election::Advert;
+use villein_core::election::Advert;
 use villein_core::text::Text;
 use villein_core::wire::native;
 

@@ -3,7 +3,7 @@
 use super::row::Cause;
 use super::{Code, Problem, Severity};
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// For each problem with its hosts, the index of its cause. A cause has none itself.
 pub(crate) fn of<'a>(problems: impl Iterator<Item = (&'a [Text], &'a Problem)>) -> Vec<Option<usize>> {

@@ -31,7 +31,7 @@ use crate::text::time::span;
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// Coarse groups of codes, which programs read in JSON and in the labels of metrics.
 pub(crate) mod kind {

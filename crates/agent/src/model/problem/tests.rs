@@ -3,7 +3,7 @@ use super::*;
 use crate::model::outages::Outages;
 use crate::model::peer::{HostReport, PeerMessage};
 use proptest::prelude::*;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// A problem for each code of `status`, and each of its severities.
 pub(crate) fn examples() -> Vec<Problem> {

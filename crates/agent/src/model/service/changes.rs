@@ -7,7 +7,7 @@ use super::{Health, Instance, Provider, SERVICES};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::text::Text;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// Name of the event.
 pub(crate) const EVENT: &str = "service-change";

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Tag of an instance with the ID that its client has chosen, if an instance cannot have that.
 pub(crate) const ID_TAG: &str = "consul.id";

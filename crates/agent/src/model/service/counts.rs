@@ -3,7 +3,7 @@
 //! Invariant: a service has an entry exactly while it has a routable instance.
 
 use super::{Health, Instance, Provider, ServiceName};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The counts of all services, by their names in lower case.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,10 +9,10 @@ use super::{SERVICES, Service, ServiceName, State, is_name};
 use crate::limits::{HOST_NAME, INSTANCE_ID};
 use crate::model::tags::{UNAVAILABLE_TAG, instance_parts, is_reserved, set_instance_parts};
 use std::net::IpAddr;
-use villein_core::internal::catalog::{self, Definition, Lists, Size};
+use villein_core::catalog::{self, Definition, Lists, Size};
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// Tag of a healthy instance whose check has reported a warning.
 pub(crate) const WARNING_TAG: &str = "consul.warning";
@@ -210,7 +210,7 @@ pub fn best(mut endpoints: Vec<Endpoint>) -> Vec<Service> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use villein_core::internal::catalog::List;
+    use villein_core::catalog::List;
     use villein_core::member::Tags;
 
     /// An endpoint from `+web:ID:PORT` or `+web:ID:PORT:ADDRESS`.

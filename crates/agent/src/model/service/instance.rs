@@ -4,7 +4,7 @@ use super::endpoint::{self, Endpoint};
 use super::{Health, Provider, SERVICES, ServiceName, State, twin};
 use crate::model::out_of_service::{self, OutOfService};
 use std::net::SocketAddr;
-use villein_core::internal::catalog::{self, Definition};
+use villein_core::catalog::{self, Definition};
 use villein_core::member::{Member, Tags};
 
 /// One address and port of a service.

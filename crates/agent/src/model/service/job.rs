@@ -4,7 +4,7 @@
 //! that passes proves that the job has run.
 
 use super::{Health, Instance, ServiceName, Services};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 pub(super) const TAG: &[u8] = b"job";
 

@@ -7,7 +7,7 @@ pub(crate) mod changes;
 pub(crate) mod check_state;
 pub(crate) mod consul_check;
 pub(crate) mod counts;
-pub(crate) mod endpoint;
+pub mod endpoint;
 mod health;
 mod instance;
 pub mod job;

@@ -4,7 +4,7 @@
 
 use std::cmp::Ordering;
 use std::fmt;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// A name that keeps its spelling, and ignores case when it is compared. It wraps any owned or borrowed text.
 #[derive(Clone, Copy, Debug)]

@@ -8,7 +8,7 @@ use super::{Health, Instance, SERVICES, ServiceName, State, job, twin};
 use crate::model::marker::Marker;
 use crate::model::traefik;
 use std::sync::Arc;
-use villein_core::internal::catalog::{self, List};
+use villein_core::catalog::{self, List};
 use villein_core::member::Member;
 use villein_core::text::Text;
 

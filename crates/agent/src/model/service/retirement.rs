@@ -3,8 +3,8 @@
 use super::ServiceName;
 use crate::model::marker::Marker;
 use serde::{Deserialize, Serialize};
-use villein_core::internal::catalog::{List, Lists};
-use villein_sorted::internal::SortedMap;
+use villein_core::catalog::{List, Lists};
+use villein_sorted::SortedMap;
 
 /// Why nobody need miss a service. The value is the state of its marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encod
 use serde::{Deserialize, Serialize};
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Name of the tag.
 pub const SERVICES: &str = "villein_services";

@@ -7,7 +7,7 @@
 use super::consul_check::ID_TAG;
 use super::endpoint::{Endpoint, is_id};
 use serde::{Deserialize, Serialize};
-use villein_core::internal::catalog::{Instance, List};
+use villein_core::catalog::{Instance, List};
 
 /// The ID of a twin's own entry is `=INSTANCE/ID`.
 const MARK: u8 = b'=';

@@ -9,12 +9,12 @@ use super::{Health, Instance, Provider, ServiceName};
 use crate::model::records;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use villein_core::internal::VERIFIED_MEMBERS;
-use villein_core::internal::catalog::Lists;
+use villein_core::catalog::Lists;
+use villein_core::limits::VERIFIED_MEMBERS;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::response;
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// All hosts with instances.
 #[derive(Clone, Debug, Default)]

@@ -3,7 +3,7 @@
 use crate::limits::{ALERT_BATCH, ALERT_ENDS, ALERT_SETTLE};
 use crate::model::alerts::{Alert, AlertId, Ledger, State};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The differences between the last assessment and the ledger.
 #[derive(Debug, Default)]

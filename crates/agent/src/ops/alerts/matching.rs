@@ -5,7 +5,7 @@
 use crate::model::alerts::{Alert, AlertId, Ledger};
 use crate::model::problem::row::Subject;
 use crate::problems::causes::assessment::Finding;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 pub(super) struct Matching {
     /// For each alert, the index of its most severe finding.

@@ -14,7 +14,7 @@ use crate::text::escape;
 use crate::text::time::{span, time};
 use serde_json::{Value, json};
 use villein_core::time::Duration;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Length {

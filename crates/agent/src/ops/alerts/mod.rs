@@ -43,12 +43,11 @@ use crate::records::notifiers::Candidates;
 use crate::records::{Input, View};
 use std::borrow::Cow;
 use villein_core::command::Command;
-use villein_core::internal::{earliest, verifies_views};
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_core::time::{Instant, earliest};
+use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(crate) struct Alerts {
@@ -196,7 +195,7 @@ impl Alerts {
         let place = self.place(cx);
         let before = std::mem::replace(&mut self.hosts, self.candidates.notifiers(cx));
         debug_assert!(
-            !verifies_views(cx.node) || self.hosts == Candidates::new(cx).notifiers(cx),
+            !cx.node.verifies_views() || self.hosts == Candidates::new(cx).notifiers(cx),
             "the candidates follow the lists"
         );
 

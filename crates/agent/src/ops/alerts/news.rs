@@ -11,7 +11,7 @@ use crate::model::problem::{Problem, Severity};
 use crate::model::remedy;
 use crate::problems::causes::assessment::{Assessment, Finding};
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// An alert for all handlers, with nothing but its state.
 pub(super) fn blank(state: State, severity: Severity, cx: &Cx<'_>) -> Alert {

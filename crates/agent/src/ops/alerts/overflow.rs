@@ -10,7 +10,7 @@ use crate::limits::{ALERT_SHARED_KEYS, ALERTS_CRITICAL, ALERTS_OF_RARE_CODE, ALE
 use crate::model::alerts::{Alert, AlertId, End, Ledger, Shared};
 use crate::model::problem::{Code, Severity};
 use crate::problems::causes::assessment::Finding;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 pub(super) struct Overflow<'a> {
     /// The alerts that cannot be dropped: in all, and for each code.

@@ -24,7 +24,7 @@ use crate::records::history::{ChangeKind, History};
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedSet, StableSort};
+use villein_sorted::{SortedSet, StableSort};
 
 /// A host that reaches neither its cluster nor a receiver is probably the partitioned one. It reports only that, and holds
 /// back its conclusions about the others.

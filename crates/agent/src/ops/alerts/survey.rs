@@ -3,8 +3,7 @@
 use crate::cx::Cx;
 use crate::ops::status::StatusCollector;
 use crate::records::View;
-use villein_core::internal::earliest;
-use villein_core::time::Instant;
+use villein_core::time::{Instant, earliest};
 
 #[derive(Debug, Default)]
 pub(super) struct Survey {

@@ -21,9 +21,8 @@ use crate::ops::status::StatusCollector;
 use crate::problems::causes::assessment::Assessment;
 use crate::problems::connectivity::may_be_partitioned;
 use crate::records::View;
-use villein_core::internal::earliest;
 use villein_core::text::Text;
-use villein_core::time::{Duration, Instant};
+use villein_core::time::{Duration, Instant, earliest};
 
 #[derive(Debug, Default)]
 pub(super) struct Watch {

@@ -12,8 +12,7 @@ use crate::model::problem::{Code, Severity};
 use crate::model::remedy;
 use crate::text::time::span;
 use sha2::{Digest, Sha256};
-use villein_core::internal::FIRST_DATE;
-use villein_core::time::{Duration, Instant};
+use villein_core::time::{Duration, FIRST_DATE, Instant};
 
 const FORMAT: &str = "villein key-age 1";
 

@@ -36,7 +36,7 @@ use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::Reply as RpcReply;
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// Tests that this agent does, for its own clients and for other agents.
 #[derive(Debug)]

@@ -17,7 +17,6 @@ use crate::problems::keyless::RUNS_WITHOUT_KEY;
 use crate::records::View;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
-use villein_core::internal::keyless_peers;
 use villein_core::member::{Absence, Member, PeerKind};
 use villein_core::text::Text;
 use villein_rpc::response::Finding;
@@ -253,7 +252,7 @@ fn unanswered(test: &Test, view: View<'_>, cx: &Cx<'_>) -> Diagnosis {
     }
     // The record alone may be minutes old, and the host may be down again.
     let has_answered = matches!(why.0, Some(ExchangeError::Malformed(_)));
-    if has_answered && keyless_peers(cx.node).any(|host| host == ip.to_canonical()) {
+    if has_answered && cx.node.keyless_peers().any(|host| host == ip.to_canonical()) {
         return critical(
             Code::HostFailed,
             RUNS_WITHOUT_KEY.to_owned(),

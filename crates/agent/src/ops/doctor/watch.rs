@@ -11,13 +11,12 @@ use crate::limits::{WATCH_CONNECTION, WATCH_PAUSE, WATCH_REMINDER, WATCH_TESTS};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
-use villein_core::internal::members_at;
 use villein_core::io::StreamId;
 use villein_core::member::{Member, Status};
 use villein_core::note::{Level, Note};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Signs of faults, and what became of them.
 #[derive(Debug, Default)]
@@ -50,7 +49,7 @@ impl Watch {
             Note::LetterLost { to, why } | Note::PushPullFailed { with: to, why }
                 if matches!(why, Connect(_) | ConnectTimedOut | TimedOut) =>
             {
-                self.choose(members_at(cx.node, *to).next()?, cx)
+                self.choose(cx.node.members_at(*to).next()?, cx)
             }
             _ => None,
         }
@@ -65,7 +64,7 @@ impl Watch {
         let is_late =
             |_: &StreamId, (_, at): &mut (SocketAddr, Instant)| cx.clock.now.since(*at) >= WATCH_CONNECTION;
         let late: Vec<_> = self.dialed.take_if(is_late).into_iter().map(|(_, (to, _))| to).collect();
-        late.into_iter().find_map(|to| self.choose(members_at(cx.node, to).next()?, cx))
+        late.into_iter().find_map(|to| self.choose(cx.node.members_at(to).next()?, cx))
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

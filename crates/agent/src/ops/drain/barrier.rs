@@ -9,8 +9,7 @@ use super::{Announcement, Blocker, HealthTags, Parts};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
-use crate::features::Features;
-use crate::features::{health, store};
+use crate::features::{Features, health, store};
 use crate::io::Conn;
 use crate::limits::{DRAIN_LAG, DRAIN_NAMED, DRAIN_READERS, DRAIN_RETRY};
 use crate::model::contact::StaleReason;
@@ -18,16 +17,15 @@ use crate::model::drain::{FINAL_PAUSE, INSTANCE_MARK};
 use crate::model::peer::{PeerMessage, trailer};
 use crate::text::escape;
 use villein_core::command::{Command, Reply};
-use villein_core::internal::is_snapshot_behind;
-use villein_core::internal::store::Margin;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
+use villein_core::store::Margin;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply as Body;
 use villein_rpc::drain::{AwaitDrain, NEEDS_VOTE, unasked};
 use villein_rpc::response::Finding;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 const HANDOVER: &str = "the quorum needs its vote until another host has taken it; see 'villein voters'";
 
@@ -401,7 +399,7 @@ fn agent_blocker(parts: &Parts<'_>, cx: &Cx<'_>) -> Option<String> {
         return Some(StaleReason::AwaitingInstances.to_string());
     }
     let unwritten = [
-        (is_snapshot_behind(cx.node) || !parts.are_changes_stored, "snapshot"),
+        (cx.node.is_snapshot_behind() || !parts.are_changes_stored, "snapshot"),
         // The snapshot overrides the tags file.
         (features.cluster.report().is_tags_file_behind && cx.settings.snapshot_path.is_none(), "tags file"),
     ];

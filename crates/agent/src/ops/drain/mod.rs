@@ -19,9 +19,7 @@ use self::responder::Responder;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::RequestId;
-use crate::features::Features;
-use crate::features::dns;
-use crate::features::files;
+use crate::features::{Features, dns, files};
 use crate::io::Conn;
 use crate::model::out_of_service::OutOfService;
 use crate::model::peer::trailer::DrainScope;
@@ -30,11 +28,10 @@ use crate::records::Input;
 use crate::records::catalog_file::CatalogFile;
 use crate::records::discovery::Discovery;
 use villein_core::command::Reply;
-use villein_core::internal::earliest;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Instant, earliest};
 use villein_rpc::drain::AwaitDrain;
 
 /// Both sides of this agent.

@@ -9,12 +9,11 @@ use crate::limits::{DRAIN_CALLS, DRAIN_RETRY, DRAIN_TURNS, DRAIN_UNCONFIRMED};
 use crate::model::peer::{PeerMessage, trailer};
 use std::net::SocketAddr;
 use villein_core::command::Reply;
-use villein_core::internal::{MemberHead, verifies_views};
 use villein_core::io::StreamId;
-use villein_core::member::{CallNews, Status};
+use villein_core::member::{CallNews, MemberHead, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Roster {
@@ -111,7 +110,7 @@ impl Roster {
             }
         }
         debug_assert!(
-            !verifies_views(node) || live().eq(self.others.keys().cloned()),
+            !node.verifies_views() || live().eq(self.others.keys().cloned()),
             "the roster follows the members"
         );
 

@@ -13,10 +13,10 @@ use crate::model::kv::{describe, is_below};
 use crate::model::remedy::argument;
 use crate::text::escape;
 use std::sync::Arc;
-use villein_core::internal::store::kv::{Error, Found, Item, Outcome, Scope};
+use villein_core::store::kv::{Error, Found, Item, Outcome, Scope};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 #[derive(Debug)]
 pub(super) struct NeededKeys {

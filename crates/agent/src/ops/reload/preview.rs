@@ -23,9 +23,8 @@ use crate::io::preflight::Preflight;
 use crate::io::{ChildId, ChildStatus, FileId};
 use crate::records::View;
 use std::sync::Arc;
-use villein_core::internal::earliest;
-use villein_core::internal::store::kv::{Outcome, Scope};
-use villein_core::time::Instant;
+use villein_core::store::kv::{Outcome, Scope};
+use villein_core::time::{Instant, earliest};
 use villein_rpc::response::Duties;
 
 #[derive(Debug)]

@@ -3,9 +3,9 @@
 //! After a rollback, the generated files that run are not those of the accepted configuration. So they are compared with the
 //! entries and the templates in use. Invariant: white space, and the division into files, make no difference.
 
+use crate::config::File;
 use crate::config::entry::file::{FileRule, Source};
 use crate::config::merge::merge;
-use crate::config::raw::RawConfig;
 use crate::config::reload::Reloader;
 use crate::cx::Cx;
 use crate::io::preflight::Review;
@@ -47,7 +47,7 @@ pub(crate) fn compare(review: &Review, reloader: &Reloader, view: View<'_>, cx: 
 }
 
 /// All settings but the entries of generated files.
-fn other_settings(files: &[ConfigFile], reloader: &Reloader) -> Option<RawConfig> {
+fn other_settings(files: &[ConfigFile], reloader: &Reloader) -> Option<File> {
     let mut merged = merge(files, &reloader.sources().flags).ok()?.file;
     merged.files.clear();
     Some(merged)

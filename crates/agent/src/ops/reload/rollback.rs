@@ -15,8 +15,7 @@ use crate::limits::RELOAD_WAIT;
 use crate::records::View;
 use crate::render::given_templates::GivenTemplates;
 use crate::render::template::Template;
-use villein_core::internal::earliest;
-use villein_core::time::Instant;
+use villein_core::time::{Instant, earliest};
 
 /// How the generated files were defined before a reload, as far as it changes them.
 #[derive(Debug, Default)]

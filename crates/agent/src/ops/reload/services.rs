@@ -7,7 +7,7 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::features::files::{FileEffect, Proposal};
 use crate::model::service::ServiceName;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 pub(super) fn compare(
     proposed: &Dynamic,

@@ -1,9 +1,10 @@
 //! The settings that a reload changes, those that wait for a restart, and the errors that it adds.
 
 use super::findings::{Findings, HarmKind};
+use crate::config::File;
 use crate::config::listing::differences::{self, Difference};
 use crate::config::merge::merge;
-use crate::config::raw::{RawConfig, find_setting};
+use crate::config::raw::find_setting;
 use crate::config::reload::{Plan, Reloader};
 use crate::cx::Cx;
 use crate::io::preflight::SettingError;
@@ -14,7 +15,7 @@ use villein_rpc::reload::SettingChange;
 const KEY: &str = "encrypt_key";
 
 pub(super) fn compare(
-    proposed: &RawConfig,
+    proposed: &File,
     plan: &Plan,
     reloader: &Reloader,
     findings: &mut Findings,

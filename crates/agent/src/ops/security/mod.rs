@@ -8,7 +8,7 @@
 mod settings;
 
 use self::settings::Subject;
-use crate::config::setup::RawSources;
+use crate::config::Sources;
 use crate::cx::Cx;
 use crate::cx::fanout::{Answers, NoAnswer};
 use crate::cx::ids::FanOutOwner;
@@ -30,7 +30,7 @@ use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::Reply;
 use villein_rpc::response::Finding;
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 const UPGRADE: &str = "upgrade its agent to this release of Villein";
 
@@ -69,7 +69,7 @@ impl Security {
         &mut self,
         client: RequestId,
         names: Vec<Text>,
-        sources: &RawSources,
+        sources: &Sources,
         view: View<'_>,
         cx: &mut Cx<'_>,
     ) {
@@ -86,7 +86,7 @@ impl Security {
         &mut self,
         call: StreamId,
         news: &CallNews,
-        sources: &RawSources,
+        sources: &Sources,
         view: View<'_>,
         cx: &mut Cx<'_>,
     ) {
@@ -109,7 +109,7 @@ impl Security {
     }
 
     /// Judges the settings, and asks the driver about the files.
-    fn audit(&mut self, requester: Requester, sources: &RawSources, view: View<'_>, cx: &mut Cx<'_>) {
+    fn audit(&mut self, requester: Requester, sources: &Sources, view: View<'_>, cx: &mut Cx<'_>) {
         let subject = Subject { settings: cx.settings, sources };
         let mut found: Vec<Exposure> = settings::gossip(cx).into_iter().collect();
         found.extend(subject.exposures(view.features.exec.admits_unsigned(cx)));

@@ -2,8 +2,7 @@
 //!
 //! Invariant: only values in effect count, so a change that waits for a restart does not end a finding.
 
-use crate::config::setup::RawSources;
-use crate::config::{Changes, Settings};
+use crate::config::{Changes, Settings, Sources};
 use crate::cx::Cx;
 use crate::model::exposure::{Exposure, Kind};
 use crate::text::escape;
@@ -17,7 +16,7 @@ use villein_text::address::split_port;
 pub(super) struct Subject<'a> {
     pub(super) settings: &'a Settings,
     /// What the agent has started with. Its listeners do not change afterwards.
-    pub(super) sources: &'a RawSources,
+    pub(super) sources: &'a Sources,
 }
 
 /// Who can connect to a listener.

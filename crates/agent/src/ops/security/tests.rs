@@ -16,7 +16,7 @@ fn audit(file: &Value, admits_unsigned: bool) -> String {
     let facts = HostFacts::new(([10, 0, 0, 1], 7946).into(), config().machine);
     let rpc_text = file["rpc_addr"].as_str().unwrap_or("unix:/rpc").to_owned();
     let settings = Settings { rpc_text, ..Settings::parse(&merged, facts).expect("it is valid") };
-    let sources = RawSources { merged, ..RawSources::default() };
+    let sources = Sources { merged, ..Sources::default() };
 
     let found = Subject { settings: &settings, sources: &sources }.exposures(admits_unsigned);
     assert!(!format!("{found:?}").contains("hunter2"), "{found:?}");

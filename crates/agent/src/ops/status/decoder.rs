@@ -11,9 +11,9 @@ use crate::problems::cluster::outages::ReportedOutages;
 use crate::problems::reports::drain_reasons;
 use crate::problems::reports::gathered::Gathered;
 use crate::problems::sites;
-use villein_core::internal::MemberHead;
+use villein_core::member::MemberHead;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Decodes the answers in slices, so that those of a large cluster delay no other input.
 #[derive(Debug)]

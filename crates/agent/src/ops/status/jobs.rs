@@ -4,7 +4,7 @@ use crate::cx::Cx;
 use crate::model::service::job::Job;
 use crate::model::status_items::item;
 use villein_rpc::response::{HostHealth, JobStatus, StatusItem};
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// The overdue jobs come first, because a summary shows only the beginning of a list.
 pub(super) fn all<'a>(cx: &Cx<'a>) -> Vec<Job<'a>> {

@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::response::StatusFault;
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// A problem that several hosts may share, with the record that clients get.
 pub(super) struct Line {

@@ -23,7 +23,7 @@ use crate::records::View;
 use villein_core::member::{Absence, Member, PeerKind};
 use villein_core::text::Text;
 use villein_rpc::response::{Account, Status, StatusItem, verdict};
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// `report` is `None` for a member that was not asked.
 pub(super) fn describe(

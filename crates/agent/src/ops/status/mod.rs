@@ -8,7 +8,7 @@
 
 mod decoder;
 mod jobs;
-mod json;
+pub mod json;
 mod lines;
 mod member;
 mod overview;
@@ -33,12 +33,11 @@ use crate::model::presence::Presence;
 use crate::ops::doctor::{Doctor, Examination};
 use crate::ops::why::{Question, Why};
 use crate::problems::causes::assessment::Assessment;
-use crate::problems::cluster;
 use crate::problems::cluster::outages::{self, ReportedOutages, Witnesses};
-use crate::problems::connectivity;
 use crate::problems::host::{files, mounts};
 use crate::problems::reports::gathered::{self, Gathered};
 use crate::problems::reports::own::can_report;
+use crate::problems::{cluster, connectivity};
 use crate::records::{Input, View};
 use std::sync::Arc;
 use villein_core::command::Command;
@@ -49,7 +48,7 @@ use villein_core::time::Instant;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
 use villein_rpc::voters::Voters;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Collects the state of the cluster on demand.
 #[derive(Debug, Default)]

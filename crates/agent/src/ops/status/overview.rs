@@ -22,12 +22,11 @@ use crate::problems::{duties, store};
 use crate::records::View;
 use crate::records::history::{Change, History};
 use crate::records::notifiers::Candidates;
-use villein_core::internal::MemberHead;
-use villein_core::member::{Member, PeerKind, Status as State};
+use villein_core::member::{Member, MemberHead, PeerKind, Status as State};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::{Status, StatusFault, StatusItem, verdict};
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// Changes that `Last` names.
 const LAST: usize = 3;

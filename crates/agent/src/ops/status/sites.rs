@@ -12,7 +12,7 @@ use crate::records::View;
 use crate::records::sites::serving_member;
 use villein_core::text::Text;
 use villein_rpc::response::{HostHealth, SiteStatus, site_health};
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// The results of one site. Each value says whether the requests pass.
 #[derive(Default)]

@@ -9,7 +9,7 @@ use crate::model::problem::row::Subject;
 use crate::model::remedy;
 use villein_core::text::Text;
 use villein_rpc::response::{Account, Duties, Finding, Status, StatusFault, Trace};
-use villein_sorted::internal::{SortedSet, StableSort};
+use villein_sorted::{SortedSet, StableSort};
 
 /// The problems that end every lease, although its holder may still be listed.
 const OF_QUORUM: [Code; 3] = [Code::QuorumLost, Code::QuorumBlocked, Code::StoreStopped];

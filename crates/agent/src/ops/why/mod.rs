@@ -32,7 +32,7 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply as Body;
 use villein_rpc::response::{Account, Finding, Trace as TraceRecord};
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// Beginning of a remedy that only points to the account of a member. Clients match it to print it once.
 pub const HINT: &str = "'villein why ";

@@ -10,7 +10,7 @@ use crate::model::service::{Health, Instance, ServiceName, Services, endpoint};
 use crate::records::history::{Change, ChangeKind, History};
 use villein_core::text::Text;
 use villein_rpc::response::{StatusFault, Trace};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// The problems of a host that take all its instances out of service, or hide the results of their checks.
 pub(super) const OF_WHOLE_HOST: [Code; 5] =

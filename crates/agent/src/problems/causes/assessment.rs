@@ -15,7 +15,7 @@ use crate::problems::{cluster, host, sites, voters};
 use crate::records::View;
 use villein_core::text::Text;
 use villein_rpc::response::VoterState;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 pub(crate) struct Assessment<'a> {
     /// The critical problems and the warnings.

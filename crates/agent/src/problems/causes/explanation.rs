@@ -207,7 +207,7 @@ mod tests {
     use crate::cx::testing::{TestCx, config};
     use crate::model::problem::row::Scope;
     use crate::model::problem::tests::{examples, reworded};
-    use villein_sorted::internal::SortedMap;
+    use villein_sorted::SortedMap;
 
     /// Whether each problem is explained on the host `a`, which restarts, and on `b`.
     fn decisions(problems: &[Problem]) -> Vec<[bool; 2]> {

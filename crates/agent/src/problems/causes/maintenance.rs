@@ -6,11 +6,10 @@ use crate::model::out_of_service::{self, OutOfService};
 use crate::model::presence::Presence;
 use crate::problems::reports::gathered::Gathered;
 use crate::records::history::{ChangeKind, History};
-use villein_core::internal::MemberHead;
-use villein_core::member::Status;
+use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// What is being done to a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use crate::problems::cluster::jobs;
 use crate::problems::cluster::services::Service;
 use crate::problems::connectivity::may_be_partitioned;
 use crate::problems::reports::gathered::Gathered;
-use villein_core::internal::MemberHead;
+use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_rpc::response::Duty;
 

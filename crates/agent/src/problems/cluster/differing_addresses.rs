@@ -10,7 +10,7 @@ use crate::model::problem::{Code, Problem, listed};
 use crate::model::remedy;
 use crate::records::View;
 use villein_core::text::Text;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let problem = |(duty, sets): (&Text, Vec<AddressSet>)| {

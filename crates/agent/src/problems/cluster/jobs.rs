@@ -14,11 +14,11 @@ use crate::problems::reports::gathered::Gathered;
 use crate::records::View;
 use crate::records::history::InstanceChanges;
 use crate::text::escape;
-use villein_core::internal::MemberHead;
+use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::Holder;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// What the hosts of one job have in common.
 struct Job {

@@ -8,8 +8,7 @@ use crate::model::problem::{Age, Code, Problem};
 use crate::model::remedy;
 use crate::records::View;
 use crate::text::time::span;
-use villein_core::internal::MemberHead;
-use villein_core::member::Status;
+use villein_core::member::{MemberHead, Status};
 use villein_core::time::Duration;
 
 /// The problem that this agent sees with a member: it has failed, or is flapping.

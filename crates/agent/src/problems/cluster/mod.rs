@@ -23,10 +23,10 @@ use crate::problems::reports::gathered::Gathered;
 use crate::problems::{connectivity, duties, host, instances, keyless, sites, store, voters};
 use crate::records::View;
 use crate::text::time::span;
-use villein_core::internal::MemberHead;
+use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// All problems, and the services. An agent that cannot know its members knows only its own host.
 pub(crate) fn assess<'a>(

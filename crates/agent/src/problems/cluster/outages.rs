@@ -15,10 +15,10 @@ use crate::model::problem::{Age, Placed};
 use crate::records::View;
 use crate::records::departures::seconds;
 use crate::text::escape;
-use villein_core::internal::MemberHead;
+use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// The agents whose lists are fetched.
 #[derive(Debug, Default)]

@@ -10,8 +10,7 @@ use crate::model::presence::Presence;
 use crate::model::problem::{Code, Problem};
 use crate::model::remedy;
 use std::fmt;
-use villein_core::internal::MemberHead;
-use villein_core::member::PeerKind;
+use villein_core::member::{MemberHead, PeerKind};
 
 /// The oldest release from which a rolling upgrade is supported.
 const OLDEST: Release = Release { major: 0, minor: 9 };
@@ -63,7 +62,7 @@ mod tests {
 
     /// The sentence about a member that announces these versions, and reports this release.
     fn sentence(versions: Versions, release: Option<&str>) -> Option<String> {
-        let mut test = TestCx::of(Settings::of_json("{}"));
+        let mut test = TestCx::new(Settings::of_json("{}"));
         test.add_member("b", versions);
         let report =
             release.map(|version| HostReport { version: version.to_owned(), ..HostReport::default() });

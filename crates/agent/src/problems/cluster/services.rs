@@ -17,7 +17,7 @@ use crate::records::View;
 use crate::text::suggest::nearest;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// All services that count for this agent, by name.
 pub(crate) struct Services<'a>(pub(crate) SortedMap<ServiceName, Service<'a>>);

@@ -6,14 +6,13 @@
 use crate::cx::Cx;
 use crate::features::files::Backend;
 use crate::limits::PROBLEM_NAMES;
-use crate::model::mysql;
 use crate::model::problem::{Age, Code, Problem, listed};
-use crate::model::remedy;
+use crate::model::{mysql, remedy};
 use crate::records::View;
 use crate::records::backends::{Failure, is_expected};
 use crate::text::escape;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut all: Vec<Problem> =

@@ -12,7 +12,7 @@ use crate::records::View;
 use crate::text::escape;
 use crate::text::time::{span, utc};
 use villein_core::time::Duration;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// What has seen a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

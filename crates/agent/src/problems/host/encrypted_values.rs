@@ -9,7 +9,7 @@ use crate::model::remedy::{self, argument};
 use crate::records::View;
 use crate::text::escape;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut by_key: SortedMap<&Text, Problem> = SortedMap::new();

@@ -9,10 +9,10 @@ use crate::model::problem::{Age, Code, Dependency, Problem, Severity, listed};
 use crate::model::remedy::{self, argument};
 use crate::records::View;
 use crate::text::escape;
-use villein_core::internal::store::{Link, kv};
+use villein_core::store::{Link, kv};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// At most one for each file.
 pub(super) fn problems(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {

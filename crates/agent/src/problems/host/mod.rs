@@ -25,11 +25,10 @@ use crate::records::View;
 use crate::records::local_state::{OLD_KEY, has_old_key};
 use crate::text::escape;
 use std::net::IpAddr;
-use villein_core::internal::{MemberHead, expelled};
-use villein_core::member::PeerKind;
+use villein_core::member::{MemberHead, PeerKind};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// All problems of this host.
 pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
@@ -205,7 +204,7 @@ fn unfinished_encryption(cx: &Cx<'_>) -> Option<Problem> {
 fn of_keys(cx: &Cx<'_>) -> Vec<Problem> {
     let mut all = of_key_mismatches(cx);
     all.extend(unfinished_encryption(cx));
-    if let Some(hosts) = expelled(cx.node) {
+    if let Some(hosts) = cx.node.expelled() {
         let against = if hosts.is_empty() { String::new() } else { format!(" against {}", listed(hosts)) };
         let what = format!("sealed{against}, and the compromised key still works");
         all.push(Problem::new(Code::KeyCompromised, &what, remedy::sealed()));

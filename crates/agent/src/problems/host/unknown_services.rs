@@ -8,7 +8,7 @@ use crate::model::remedy;
 use crate::records::View;
 use crate::text::suggest::is_typing_error;
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The example templates of releases before 0.8 read this service, and most of their copies never use it.
 const UNUSED_IN_EXAMPLES: &str = "api";

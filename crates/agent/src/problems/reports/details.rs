@@ -8,7 +8,7 @@ use crate::records::View;
 use crate::text::escape;
 use crate::text::time::time_text;
 use villein_core::gotext::duration;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Lines by the name or path of what they describe.
 pub(crate) type Lines = SortedMap<String, String>;

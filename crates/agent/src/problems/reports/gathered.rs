@@ -8,7 +8,7 @@ use crate::problems::cluster::outages::ReportedOutages;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::voters::Voters;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The answers of all other agents.
 #[derive(Debug)]

@@ -19,7 +19,7 @@ use crate::problems::cluster::services::Services;
 use crate::problems::{host, sites};
 use crate::records::View;
 use villein_core::member::Member;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 impl HostReport {
     /// The report of this host.

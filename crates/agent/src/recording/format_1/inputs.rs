@@ -83,8 +83,8 @@ impl<'a> First<'a> {
             First::Refused { by } => Input::Refused { by },
             First::Boottime { ahead } => Input::Boottime { ahead },
             First::AddressLost { lost, now } => Input::AddressLost { lost, now },
-            First::Surroundings(env) => Input::Surroundings(env.into()),
-            First::Remarks(lines) => Input::Remarks(lines),
+            First::Surroundings(env) => Input::ProcessEnv(env.into()),
+            First::Remarks(lines) => Input::ConfigWarnings(lines),
             First::Listening { addr, is_open, line } => Input::Listening { addr, is_open, line },
             First::AddressBack => Input::AddressBack,
         })

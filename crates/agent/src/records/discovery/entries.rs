@@ -9,7 +9,7 @@ use crate::model::service::{Instance, State};
 use crate::model::tags::is_reserved;
 use std::sync::Arc;
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Debug, Default)]

@@ -12,11 +12,10 @@ use crate::model::service::check_state::CheckState;
 use crate::model::service::{Instance, Provider};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use villein_core::internal::{MemberHead, verifies_views};
-use villein_core::member::Status;
+use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Indexes per second, and the last second that counts. They stay below 10^14, because Lua prints only 14 digits.
 const PER_SECOND: u64 = 10_000;
@@ -119,7 +118,7 @@ impl Index {
             self.entries.first = self.last;
         }
         debug_assert!(
-            !verifies_views(cx.node) || self.hosts == host_counts(cx),
+            !cx.node.verifies_views() || self.hosts == host_counts(cx),
             "the services of the index follow the hosts"
         );
     }

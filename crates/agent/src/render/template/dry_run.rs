@@ -8,10 +8,9 @@ use crate::model::host::Host;
 use crate::render::record::set_identity;
 use crate::render::revision::{self, Revision};
 use std::sync::Arc;
-use villein_sorted::internal::SortedSet;
-use villein_template::internal::{Reads, Values};
+use villein_sorted::SortedSet;
 use villein_template::value::{Enumerator, Object};
-use villein_template::{Cause, Fault, Value};
+use villein_template::{Cause, Fault, Reads, Value, Values};
 
 /// Filters and tests that need a tag of a certain form, which a made-up one does not have.
 const PARSERS: [&str; 7] =

@@ -20,9 +20,10 @@ use crate::text::{encoding, escape};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use villein_sorted::internal::{SortedMap, SortedSet};
-use villein_template::internal::{FUNCTIONS, Reads, Values, recorded_lists, recorded_variables};
-use villein_template::{Cause, Fault, Value, context};
+use villein_sorted::{SortedMap, SortedSet};
+use villein_template::{
+    Cause, FUNCTIONS, Fault, Reads, Value, Values, context, recorded_lists, recorded_variables,
+};
 
 /// Variables of a template.
 const VARIABLES: [&str; 10] = [

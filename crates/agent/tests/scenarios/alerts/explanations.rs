@@ -4,8 +4,7 @@ use super::{alerts_within, settings, settings_with};
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, cluster, kill, seconds, start, voters};
 use serde_json::{Value, json};
-use villein_agent::internal::io::Input;
-use villein_agent::io::{ChildStatus, Printed, ProcessEnv, Service, Signal};
+use villein_agent::io::{ChildStatus, Input, Printed, ProcessEnv, Service, Signal};
 use villein_rpc::instances::{Deregister, Register};
 use villein_rpc::request::{Drain, DrainService, Request, StatusOf};
 use villein_rpc::response::Status;
@@ -39,7 +38,7 @@ fn with_file(mut choice: Value) -> Value {
 /// Ends an agent while systemd has this job.
 fn end(cluster: &mut Cluster, at: usize, job: &str) {
     let service = Some(Service { unit: "villein.service".to_owned(), is_of_user: false });
-    cluster.give(at, Input::Surroundings(ProcessEnv { service, ..ProcessEnv::default() }));
+    cluster.give(at, Input::ProcessEnv(ProcessEnv { service, ..ProcessEnv::default() }));
     cluster.give(at, Input::Signal(Signal::Interrupt));
     while let Some((id, _)) = cluster.hosts[at].programs.pop() {
         let output = Printed { last: job.as_bytes(), ..Printed::default() };

@@ -5,7 +5,7 @@ use villein_agent::io::Conn;
 use villein_core::crypto::{Key, Keyring};
 use villein_core::io::StreamId;
 use villein_core::wire::serf::{Codec, Parts, Settings};
-use villein_sim::internal::agents::world::Message;
+use villein_sim::agents::world::Message;
 
 /// The first byte of a compressed message (gossip.md 7).
 const COMPRESSED: u8 = 9;

@@ -6,23 +6,20 @@ use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
-use villein_agent::config::Settings;
-use villein_agent::config::{HostFacts, Machine};
-use villein_agent::internal::config::enrollment::Enrollment;
-use villein_agent::internal::config::setup::{RawSources, Setup};
-use villein_agent::internal::config::values;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Caller, Clock, ConfigFile, Conn, ConnEvent, ProcessEnv};
+use villein_agent::config::enrollment::Enrollment;
+use villein_agent::config::setup::Setup;
+use villein_agent::config::{HostFacts, Machine, Settings, Sources, values};
+use villein_agent::io::{Caller, Clock, ConfigFile, Conn, ConnEvent, Input, ProcessEnv};
 use villein_agent::recording::{Build, End, Header, RecordedConfig, Scribe};
 use villein_core::config::Config as NodeConfig;
 use villein_core::crypto::{Key, Keyring};
-use villein_core::internal::Snapshot;
 use villein_core::member::{Status, WireAddr};
+use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::Request;
-use villein_sim::internal::agents::world::{Host, World};
-use villein_sorted::internal::SortedMap;
+use villein_sim::agents::world::{Host, World};
+use villein_sorted::SortedMap;
 
 /// Client connection that [`Cluster::join`] uses.
 const JOINER: u64 = 9999;
@@ -116,7 +113,7 @@ impl Cluster {
     /// Makes one more agent from this configuration file. It has the disk of its `predecessor`.
     pub(crate) fn add_configured(&mut self, number: u8, json: &Value, predecessor: Option<usize>) -> usize {
         let file = ConfigFile { path: "c.json".to_owned(), bytes: json.to_string().into() };
-        let mut sources = RawSources { is_binary: true, ..RawSources::default() };
+        let mut sources = Sources { is_binary: true, ..Sources::default() };
         sources.read(&[file]).expect("it is valid");
         let addr = SocketAddr::from(([127, 0, 0, number], 7946));
         let mut facts = HostFacts::new(addr, machine());
@@ -141,7 +138,7 @@ impl Cluster {
         let at = self.add_seeded(setup, Snapshot::parse(disk.bytes(), true), seed_of(self.hosts.len()));
         (self.hosts[at].snapshot, self.hosts[at].files) = (disk, files);
         self.hosts[at].saved = saved;
-        self.give(at, Input::Surroundings(ProcessEnv { boot: "first".to_owned(), ..ProcessEnv::default() }));
+        self.give(at, Input::ProcessEnv(ProcessEnv { boot: "first".to_owned(), ..ProcessEnv::default() }));
         at
     }
 

@@ -2,9 +2,8 @@
 
 use super::cluster::Cluster;
 use serde_json::Value;
-use villein_agent::internal::api::CONSUL_CONN;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Conn, ConnEvent};
+use villein_agent::api::consul::CONSUL_CONN;
+use villein_agent::io::{Conn, ConnEvent, Input};
 use villein_core::time::Duration;
 
 /// Time for which an agent may put off a response that is due.

@@ -2,12 +2,11 @@
 //!
 //! Words in the file decide what it does: it keeps its old file for `REJECT`, and dies of `CRASH`. Its check fails for `INVALID`.
 
-use villein_agent::internal::io::Action;
-use villein_agent::io::{ChildId, ChildStatus, Kill};
+use villein_agent::io::{Action, ChildId, ChildStatus, Kill};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sim::internal::agents::world::Message;
-use villein_sorted::internal::SortedMap;
+use villein_sim::agents::world::Message;
+use villein_sorted::SortedMap;
 
 pub(crate) const PORT: u16 = 7390;
 

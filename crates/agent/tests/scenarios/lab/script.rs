@@ -10,14 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use villein_agent::internal::io::{Action, FoundMounts, Input, Validity};
+use villein_agent::io::mounts::FoundMounts;
+use villein_agent::io::tls::Validity;
 use villein_agent::io::{
-    ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Kill, Lookup, Outbox, Probe, Process, Program, ResolveId,
-    SaveId, ServiceState, Sink, Socket, Spawn, StreamId,
+    Action, ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Input, Kill, Lookup, Outbox, Probe, Process,
+    Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StreamId,
 };
 use villein_agent::recording::Scribe;
 use villein_core::time::{Duration, Instant};
-use villein_sim::internal::agents::world::{Environment, Message, World};
+use villein_sim::agents::world::{Environment, Message, World};
 use villein_sim::network::HostId;
 
 /// What holds for all hosts.

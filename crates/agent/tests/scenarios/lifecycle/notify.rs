@@ -4,11 +4,9 @@ use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::{Lab, config};
 use std::borrow::Cow;
 use std::net::SocketAddr;
-use villein_agent::config::ServiceManager;
-use villein_agent::config::Settings;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{ConfigFile, ServiceState, Signal, Socket};
-use villein_core::internal::Snapshot;
+use villein_agent::config::{ServiceManager, Settings};
+use villein_agent::io::{ConfigFile, Input, ServiceState, Signal, Socket};
+use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 

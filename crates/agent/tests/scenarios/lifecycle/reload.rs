@@ -1,11 +1,9 @@
 //! SIGHUP: the agent reads its configuration again.
 
 use crate::lab::{Lab, config, contains};
-use villein_agent::config::{File, Sources};
-use villein_agent::internal::config::setup::Setup;
-use villein_agent::internal::config::values;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{ChildStatus, ConfigFile, Signal, Spawn};
+use villein_agent::config::setup::Setup;
+use villein_agent::config::{File, Sources, values};
+use villein_agent::io::{ChildStatus, ConfigFile, Input, Signal, Spawn};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::Request;

@@ -3,7 +3,7 @@
 use super::{LEADER, NEWCOMER, OBSERVER, RESTART, STANDBY, Site};
 use crate::voters::{CLIENT, ask_on, assert_has, seconds};
 use serde_json::json;
-use villein_agent::internal::client::drain::AddressLoss;
+use villein_agent::client::drain::AddressLoss;
 use villein_rpc::Request;
 use villein_rpc::response::Duties;
 

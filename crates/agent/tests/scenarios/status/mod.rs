@@ -9,8 +9,8 @@ use self::states::*;
 use crate::lab::cluster::{Cluster, config_of};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use villein_agent::internal::io::Input;
-use villein_core::internal::Snapshot;
+use villein_agent::io::Input;
+use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_rpc::request::{Doctor, StatusOf, UserEvent};
 use villein_rpc::response::{Finding, FromReply, Status};
@@ -192,7 +192,7 @@ fn the_time_of_a_drain_outlives_the_agent() {
     let mut cluster = Cluster::new([]);
     cluster.pass(Duration::from_hours(80));
     cluster.add(config(), Snapshot::parse(before.hosts[0].snapshot.bytes(), false));
-    cluster.give(0, Input::Surroundings(villein_agent::io::ProcessEnv::default()));
+    cluster.give(0, Input::ProcessEnv(villein_agent::io::ProcessEnv::default()));
     cluster.begin(0);
     assert!(
         summary(&status(&mut cluster, ""), |title| title == "Out of service")

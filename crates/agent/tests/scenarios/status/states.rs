@@ -1,18 +1,12 @@
 //! States of a cluster, each with the text of `status` and the alerts that it must cause.
 
-use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use crate::lab::handlers;
-use villein_agent::config::File;
-use villein_agent::config::Settings;
-use villein_agent::internal::config::raw::RawCheck;
-use villein_agent::internal::config::raw::RawDuty;
-use villein_agent::internal::config::raw::RawFile;
-use villein_agent::internal::config::raw::RawService;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{ChildStatus, ConfigFile, Printed, Service, Signal};
+use crate::lab::{Configure, handlers};
+use villein_agent::config::raw::{RawCheck, RawDuty, RawFile, RawService};
+use villein_agent::config::{File, Settings};
+use villein_agent::io::{ChildStatus, ConfigFile, Input, Printed, Service, Signal};
 use villein_core::crypto::{Key, Keyring};
-use villein_core::internal::Snapshot;
+use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::request::{

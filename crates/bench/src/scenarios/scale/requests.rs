@@ -14,7 +14,7 @@ use std::convert::identity;
 use std::io::{BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
-use villein_core::internal::store::kv::limits;
+use villein_core::store::kv::limits;
 use villein_rpc::Request;
 use villein_rpc::instances::InstancesOf;
 use villein_rpc::kv::{KvOp, KvReply, KvRequest, mode};

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::internal::client::drain::{Order, Target};
-use villein_agent::internal::model::drain::DrainReason;
+use villein_agent::client::drain::{Order, Target};
+use villein_agent::model::drain::DrainReason;
 use villein_rpc::{AgentKind, Client, Text};
 
 use super::instance::{LocalInstance, MARK};

@@ -6,8 +6,8 @@ use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::internal::model::service::Health;
-use villein_sorted::internal::SortedSet;
+use villein_agent::model::service::Health;
+use villein_sorted::SortedSet;
 
 use super::container::{Container, listed};
 use super::instance::LocalInstance;

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use villein_agent::internal::features::docker::{Preview, RECREATE, preview};
+use villein_agent::features::instances::docker::preview::{Preview, RECREATE, preview};
 
 /// The labels that Compose gives each container.
 const PROJECT: &str = "com.docker.compose.project";

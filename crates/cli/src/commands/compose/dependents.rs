@@ -3,7 +3,7 @@
 //! A new container has a new address, and a program such as nginx resolves a name only once. A restart may change an address
 //! too, so restarts are passed on. Invariant: whether a restart is due follows from the containers, so a second run finds it.
 
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 use super::container::Container;
 use super::definition::{Definition, Dependency};

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use villein_agent::internal::text::secrets::hide_credentials;
+use villein_agent::text::secrets::hide_credentials;
 use villein_rpc::system::os_words;
 
 use super::container::Container;

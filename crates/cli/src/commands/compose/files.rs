@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use villein_agent::internal::model::remedy::argument;
+use villein_agent::model::remedy::argument;
 
 use super::container::Container;
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a similar name never makes an instance a container's own.
 
-use villein_agent::internal::model::service::{Health, Instance};
+use villein_agent::model::service::{Health, Instance};
 use villein_rpc::Text;
 
 use super::container::Container;

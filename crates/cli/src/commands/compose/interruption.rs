@@ -8,8 +8,8 @@ use std::{process, thread};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGPIPE, SIGTERM};
 use signal_hook::iterator::Signals;
-use villein_agent::internal::text::escape;
-use villein_host::internal::os::process::is_ignored;
+use villein_agent::text::escape;
+use villein_host::os::process::is_ignored;
 
 use super::docker;
 use crate::commands::warn;

@@ -26,7 +26,7 @@ mod warnings;
 use std::io::Write;
 use std::time::Duration;
 
-use villein_agent::internal::text::escape;
+use villein_agent::text::escape;
 use villein_rpc::Text;
 
 use super::{Failure, Outcome};

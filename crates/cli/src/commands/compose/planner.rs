@@ -4,13 +4,13 @@
 
 use std::collections::BTreeSet;
 
-use villein_agent::internal::client::drain::{Target, remaining};
-use villein_agent::internal::features::docker::{Preview, RECREATE};
-use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::model::service::Instance;
-use villein_agent::internal::model::traefik::{Conflict, Routing};
-use villein_agent::internal::text::compose::DryRun;
-use villein_sorted::internal::SortedSet;
+use villein_agent::client::drain::{Target, remaining};
+use villein_agent::features::instances::docker::preview::{Preview, RECREATE};
+use villein_agent::model::problem::listed;
+use villein_agent::model::service::Instance;
+use villein_agent::model::traefik::{Conflict, Routing};
+use villein_agent::text::compose::DryRun;
+use villein_sorted::SortedSet;
 
 use super::agent::Agent;
 use super::container::Container;

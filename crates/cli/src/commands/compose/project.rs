@@ -11,11 +11,11 @@ use std::{env, io, thread};
 
 use rustix::io::{FdFlags, fcntl_setfd};
 use serde_json::{Value, json};
-use villein_agent::internal::text::compose::{DryRun, warnings};
-use villein_host::internal::fs::path::Dir;
+use villein_agent::text::compose::{DryRun, warnings};
+use villein_host::fs::path::Dir;
 use villein_rpc::Text;
 use villein_rpc::system::os_words;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 use super::definition::Definition;
 use super::docker::{self, decode};

@@ -7,9 +7,9 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use serde_json::json;
-use villein_agent::internal::features::docker::Preview;
-use villein_agent::internal::model::network::is_public;
-use villein_host::internal::fs::path::{Entry, open_input};
+use villein_agent::features::instances::docker::preview::Preview;
+use villein_agent::model::network::is_public;
+use villein_host::fs::path::{Entry, open_input};
 use villein_rpc::system::os_words;
 
 use super::agent::Agent;

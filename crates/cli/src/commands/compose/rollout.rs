@@ -5,11 +5,11 @@
 use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_sorted::internal::{SortedSet, StableSort};
+use villein_sorted::{SortedSet, StableSort};
 
 use jiff::Timestamp;
-use villein_agent::internal::model::service::Health;
-use villein_agent::internal::text::suggest::nearest;
+use villein_agent::model::service::Health;
+use villein_agent::text::suggest::nearest;
 use villein_core::gotext::duration;
 
 use super::agent::Agent;

@@ -2,9 +2,9 @@
 //!
 //! Invariant: it prints no value of a variable, because that may be a secret.
 
-use villein_agent::internal::text::compose::unset_variable;
-use villein_agent::internal::text::escape;
-use villein_sorted::internal::SortedSet;
+use villein_agent::text::compose::unset_variable;
+use villein_agent::text::escape;
+use villein_sorted::SortedSet;
 
 use super::container::Container;
 use super::definition::Definition;

@@ -4,8 +4,8 @@
 //! check. So each checks again once all members know of its drain, and then ends it. Invariant: after a refusal, the same
 //! things are drained as before.
 
-use villein_agent::internal::client::drain::{self, AddressLoss, Order, Target};
-use villein_agent::internal::text::escape;
+use villein_agent::client::drain::{self, AddressLoss, Order, Target};
+use villein_agent::text::escape;
 use villein_rpc::voters::{Margin, intent};
 use villein_rpc::{Client, Text};
 

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use villein_agent::internal::client::exec::{Action, Dispatcher, HostResult, Input};
+use villein_agent::client::exec::{Action, Dispatcher, HostResult, Input};
 use villein_core::time::Instant;
 use villein_rpc::request::{Exec, ExecProof};
 use villein_rpc::response::{ExecEnd, ExecRecord};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use villein_agent::internal::client::exec::Pace;
+use villein_agent::client::exec::Pace;
 
 use super::super::Failure;
 use crate::args::ExecArgs;

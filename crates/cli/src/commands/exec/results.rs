@@ -5,13 +5,13 @@
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 use serde::Serialize;
-use villein_agent::internal::client::exec::{Targets, natural_order};
-use villein_agent::internal::cx::child::timeout::failure;
-use villein_agent::internal::text::escape;
+use villein_agent::client::exec::{Targets, natural_order};
+use villein_agent::cx::child::timeout::failure;
 use villein_agent::io::ChildStatus;
+use villein_agent::text::escape;
 use villein_core::gotext::duration;
 use villein_rpc::Text;
 use villein_rpc::response::ExecEnd;

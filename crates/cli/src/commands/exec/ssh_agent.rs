@@ -7,10 +7,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use villein_agent::internal::model::ssh::agent::{Reply, list_request, sign_request};
-use villein_agent::internal::model::ssh::{PublicKey, Signature};
-use villein_agent::internal::text::escape;
-use villein_host::internal::os_words;
+use villein_agent::model::ssh::agent::{Reply, list_request, sign_request};
+use villein_agent::model::ssh::{PublicKey, Signature};
+use villein_agent::text::escape;
+use villein_rpc::system::os_words;
 
 /// The lifetime of a nonce (exec.md 1). No host would accept a later signature.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -123,7 +123,7 @@ impl SshAgent {
 mod tests {
     use super::*;
     use std::net::Shutdown;
-    use villein_agent::internal::model::ssh::{KEY_TYPE, strings};
+    use villein_agent::model::ssh::{KEY_TYPE, strings};
 
     #[test]
     fn bad_reply_yields_no_signature() {

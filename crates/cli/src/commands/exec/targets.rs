@@ -1,9 +1,9 @@
 //! Finds the members that the flags of `exec` select.
 
-use villein_agent::internal::client::exec::{Selector, Targets, hosts_of};
-use villein_agent::internal::config::lint::command::quoted;
-use villein_agent::internal::config::lint::expression::{glob, meant};
-use villein_agent::internal::model::service::host_of;
+use villein_agent::client::exec::{Selector, Targets, hosts_of};
+use villein_agent::config::lint::command::quoted;
+use villein_agent::config::lint::expression::{glob, meant};
+use villein_agent::model::service::host_of;
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
 use villein_core::limits::QUERY_EXPRESSIONS_TEXT;

@@ -5,7 +5,7 @@
 
 use std::io::Write;
 
-use villein_agent::internal::text::escape;
+use villein_agent::text::escape;
 use villein_rpc::kv::{KvOp, KvReply, KvRequest, code, mode};
 use villein_rpc::{Client, RpcError, Text};
 

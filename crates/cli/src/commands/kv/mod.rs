@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
-use villein_agent::internal::model::kv::cleaned;
-use villein_agent::internal::text::escape;
-use villein_core::internal::store::kv::limits;
-use villein_host::internal::fs::path::open_input;
+use villein_agent::model::kv::cleaned;
+use villein_agent::text::escape;
+use villein_core::store::kv::limits;
+use villein_host::fs::path::open_input;
 use villein_rpc::kv::{self, KvEntry, KvOp, KvReply, KvRequest, code, mode};
 use villein_rpc::system::os_words;
 use villein_rpc::{Client, RpcError, Text};

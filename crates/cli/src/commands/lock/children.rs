@@ -17,12 +17,12 @@ use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, getpid, getppid, setpgid};
 use rustix::process::{PidfdFlags, pidfd_open, pidfd_send_signal};
-use villein_agent::internal::features::duties::guard::Job;
-use villein_agent::internal::text::escape;
-use villein_core::internal::election::LeaseNumber;
-use villein_host::internal::os::priority;
-use villein_host::internal::os::process::{self, Stat, stat};
-use villein_host::internal::os_words;
+use villein_agent::features::duties::guard::Job;
+use villein_agent::text::escape;
+use villein_core::election::LeaseNumber;
+use villein_host::os::priority;
+use villein_host::os::process::{self, Stat, stat};
+use villein_rpc::system::os_words;
 
 use super::token_file::TokenFile;
 

@@ -4,7 +4,7 @@ use std::io::{self, PipeReader, PipeWriter, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use villein_agent::internal::features::duties::guard::Input;
+use villein_agent::features::duties::guard::Input;
 use villein_rpc::Client;
 
 /// Something that a thread has done.
@@ -14,7 +14,7 @@ pub(super) enum GuardEvent {
     /// There is a connection to an agent again.
     Connected(Box<Client>),
     /// The probe with this number has ended.
-    Probed(u64, villein_host::internal::Probed),
+    Probed(u64, villein_host::children::probe::Probed),
     /// The guard has locked its state file, which shows others that it is alive.
     Kept,
 }

@@ -24,14 +24,14 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
-use villein_agent::internal::features::duties::guard::protocol::{CheckMethod, DUTY, DutySpec, Tls};
-use villein_agent::internal::features::duties::guard::{
+use villein_agent::features::duties::guard::protocol::{CheckMethod, DUTY, DutySpec, Tls};
+use villein_agent::features::duties::guard::{
     Action, Conversation, GuardAction, GuardInput, GuardMachine, GuardSpec, Input, Job, Nanos, ORDER, Place,
 };
-use villein_agent::internal::io::UrlProbe;
-use villein_agent::internal::text::escape;
 use villein_agent::io::Probe;
-use villein_host::internal::{Probed, probe, probe_url};
+use villein_agent::io::probe::UrlProbe;
+use villein_agent::text::escape;
+use villein_host::children::probe::{Probed, perform as probe, perform_url as probe_url};
 use villein_rpc::request::Ability;
 use villein_rpc::response::Parting;
 use villein_rpc::{Client, Text};
@@ -78,7 +78,7 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
         Some(_) => Guard::new(spec, words)?.watch(),
         None => super::lead(words, spec, None)
             .map(|ended| children::status_of(ended).unwrap_or(1))
-            .map_err(|error| villein_host::internal::os_words(&error)),
+            .map_err(|error| villein_rpc::system::os_words(&error)),
     });
     ended.unwrap_or_else(|why| {
         warn(&why);
@@ -127,8 +127,8 @@ struct Guard {
 impl Guard {
     /// Connects to the agent. Until that has succeeded, every signal ends the guard.
     fn new(spec: GuardSpec, words: &[OsString]) -> Result<Guard, String> {
-        let describe = |error: io::Error| villein_host::internal::os_words(&error);
-        villein_host::internal::os::priority::raise();
+        let describe = |error: io::Error| villein_rpc::system::os_words(&error);
+        villein_host::os::priority::raise();
         signals::reset().map_err(describe)?;
         let open = |number: Option<i32>| number.map(inherited).transpose().map_err(describe);
         let (front, notes) = (open(spec.front)?, open(spec.notes)?);
@@ -170,7 +170,7 @@ impl Guard {
             network,
             shared_lease: SharedLease::create().map_err(describe)?,
             probe: (0, false),
-            place: Place { boot: villein_host::internal::os::process::boot().unwrap_or_default(), now: 0 },
+            place: Place { boot: villein_host::os::process::boot().unwrap_or_default(), now: 0 },
             spec,
             command: words[1..].to_vec(),
             rpc,
@@ -202,7 +202,7 @@ impl Guard {
                 return Ok(self.finish(status));
             }
             if self.pending.is_empty() && !self.network.has_events() {
-                self.wait().map_err(|error| villein_host::internal::os_words(&error))?;
+                self.wait().map_err(|error| villein_rpc::system::os_words(&error))?;
             }
         }
     }
@@ -473,8 +473,7 @@ impl Guard {
             .env(children::NAME, OsStr::from_bytes(&self.name));
         command.env_remove(children::NUMBER).envs(self.number().map(children::lease_variable));
         if let Err(error) = self.children.start(job, command, group, &TokenFile::of(spec)) {
-            self.stderr
-                .print(&format!("Cannot start a process: {}", villein_host::internal::os_words(&error)));
+            self.stderr.print(&format!("Cannot start a process: {}", villein_rpc::system::os_words(&error)));
             self.pending.push_back(Input::Ended(job, NOT_RUN));
         }
     }
@@ -488,8 +487,7 @@ impl Guard {
             thread::Builder::new().name("probe".to_owned()).spawn(run)
         });
         if let Err(error) = started {
-            self.sender
-                .send(GuardEvent::Probed(number, Err(villein_host::internal::os_words(&error)).into()));
+            self.sender.send(GuardEvent::Probed(number, Err(villein_rpc::system::os_words(&error)).into()));
         }
     }
 

@@ -12,10 +12,10 @@ use std::{fs, io, thread};
 
 use nix::unistd::{Pid, getppid};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use villein_agent::internal::features::duties::guard::protocol::GuardStatus;
-use villein_agent::internal::features::duties::guard::{AddressHolder, Nanos};
-use villein_agent::internal::model::floating::AddressGroup;
-use villein_host::internal::os_words;
+use villein_agent::features::duties::guard::protocol::GuardStatus;
+use villein_agent::features::duties::guard::{AddressHolder, Nanos};
+use villein_agent::model::floating::AddressGroup;
+use villein_rpc::system::os_words;
 
 use super::children;
 use super::guard::now;
@@ -117,7 +117,7 @@ impl Address {
 
     /// Keeps the address with at least this lifetime, until a signal or a failure.
     fn keep(&mut self, seconds: u32) -> Result<(), String> {
-        villein_host::internal::os::priority::raise();
+        villein_host::os::priority::raise();
         let signals = Signals::take(true).map_err(|error| os_words(&error))?;
         let reports = report_conflicts().map_err(|error| os_words(&error))?;
         let (parent, lease) = (getppid(), SharedLease::inherit());

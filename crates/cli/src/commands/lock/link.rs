@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::{AsFd, BorrowedFd};
 
-use villein_agent::internal::features::duties::guard::{Conversation, GuardInput, Place};
+use villein_agent::features::duties::guard::{Conversation, GuardInput, Place};
 use villein_rpc::Client;
 
 use super::token_file::TokenFile;
@@ -31,7 +31,7 @@ impl Link {
                 "The agent at {there} is on another host. Use the local agent: a lease is measured with this host's clock."
             ));
         }
-        socket.set_nonblocking(true).map_err(|error| villein_host::internal::os_words(&error))?;
+        socket.set_nonblocking(true).map_err(|error| villein_rpc::system::os_words(&error))?;
         Ok(Link { socket, conversation: Conversation::new(session) })
     }
 
@@ -39,7 +39,7 @@ impl Link {
     pub(super) fn send(&mut self, request: impl FnOnce(&mut Conversation) -> Vec<u8>) -> Result<(), String> {
         // The few requests of a guard always fit into the socket, unless the agent reads nothing.
         let bytes = request(&mut self.conversation);
-        self.socket.write_all(&bytes).map_err(|error| lost(&villein_host::internal::os_words(&error)))
+        self.socket.write_all(&bytes).map_err(|error| lost(&villein_rpc::system::os_words(&error)))
     }
 
     /// Reads all that has arrived. `Err` is the reason for the end of the connection, and may come with last records.
@@ -52,7 +52,7 @@ impl Link {
                 Ok(length) => self.conversation.push(&chunk[..length]),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break Ok(()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => break Err(lost(&villein_host::internal::os_words(&error))),
+                Err(error) => break Err(lost(&villein_rpc::system::os_words(&error))),
             }
         };
         // The guard may have stood still before it read. With an earlier time, the agent's clock would seem to be ahead.

@@ -3,9 +3,9 @@
 use std::io;
 
 use rustix::event::{PollFd, PollFlags};
-use villein_agent::internal::features::duties::guard::AddressHolder;
-use villein_agent::internal::model::floating::{AddressGroup, KernelEvent, KernelRequest};
-use villein_host::internal::net::floating::Kernel;
+use villein_agent::features::duties::guard::AddressHolder;
+use villein_agent::model::floating::{AddressGroup, KernelEvent, KernelRequest};
+use villein_host::net::floating::Kernel;
 
 /// The connection to the kernel. An empty group has none.
 pub(super) struct Network {

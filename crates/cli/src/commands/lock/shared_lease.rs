@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use rustix::fs::{MemfdFlags, memfd_create};
-use villein_agent::internal::features::duties::guard::Nanos;
+use villein_agent::features::duties::guard::Nanos;
 use villein_rpc::response::Held;
 
 /// Variables with the paths of this memory and of the guard's binary.

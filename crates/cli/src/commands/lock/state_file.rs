@@ -20,9 +20,9 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use rustix::fs::{FlockOperation, OFlags, flock};
-use villein_agent::internal::features::duties::guard::{Input, file_name};
-use villein_agent::internal::features::duties::supervisor::guard_file;
-use villein_host::internal::fs::path::{Dir, Entry, remove_file};
+use villein_agent::features::duties::guard::{Input, file_name};
+use villein_agent::features::duties::supervisor::guard_file;
+use villein_host::fs::path::{Dir, Entry, remove_file};
 use villein_rpc::framing::Limits;
 use villein_rpc::response::{Held, LeaseRecord};
 use villein_rpc::{Objects, Record};
@@ -185,7 +185,7 @@ impl StateWriter {
         let mut bytes = Vec::new();
         if let Some(held) = held {
             // Other users can read the file, and the packets would give the lease back.
-            let boot = villein_host::internal::os::process::boot().unwrap_or_default().into();
+            let boot = villein_host::os::process::boot().unwrap_or_default().into();
             Record::Lease(LeaseRecord::Held(Held { farewell: Vec::new(), boot, ..held })).encode(&mut bytes);
         }
         for file in self.file.iter().map(|(_, file)| file).chain(&self.about.notes) {
@@ -289,7 +289,7 @@ fn read(mut file: &File) -> Option<Held> {
     let Record::Lease(LeaseRecord::Held(held)) = Record::decode(objects.next_object().ok()??).ok()? else {
         return None;
     };
-    (villein_host::internal::os::process::boot()?.as_bytes() == held.boot.as_bytes()).then_some(held)
+    (villein_host::os::process::boot()?.as_bytes() == held.boot.as_bytes()).then_some(held)
 }
 
 /// Kills all processes that run under this lease, and waits until they are gone.

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use villein_agent::internal::features::duties::guard::GuardSpec;
-use villein_agent::internal::features::duties::supervisor::token_file;
+use villein_agent::features::duties::guard::GuardSpec;
+use villein_agent::features::duties::supervisor::token_file;
 
 /// The file that the agent keeps it in. `villein lock` has none.
 #[derive(Clone, Debug, Default)]

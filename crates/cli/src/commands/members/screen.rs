@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
-use villein_agent::internal::model::out_of_service::{self, OutOfService};
-use villein_sorted::internal::StableSort;
+use villein_agent::model::out_of_service::{self, OutOfService};
+use villein_sorted::StableSort;
 
 use unicode_width::UnicodeWidthStr;
-use villein_agent::internal::render::members;
-use villein_agent::internal::text::escape;
-use villein_agent::internal::text::time::span;
+use villein_agent::render::members;
+use villein_agent::text::escape;
+use villein_agent::text::time::span;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
 
@@ -81,7 +81,7 @@ impl Screen {
             (member.status.to_string(), colour),
         ];
         if !self.is_classic {
-            tags.remove(villein_agent::internal::model::service::SERVICES.as_bytes());
+            tags.remove(villein_agent::model::service::SERVICES.as_bytes());
             let out = match OutOfService::of(&member.tags) {
                 Some(_) if member.status != "alive" => None,
                 Some(out) if out.is_drained() => Some("drained".to_owned()),

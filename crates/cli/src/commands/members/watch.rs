@@ -5,9 +5,9 @@
 use std::io::Write;
 use std::thread;
 use std::time::Duration;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
-use villein_agent::internal::text::time::time_text;
+use villein_agent::text::time::time_text;
 use villein_rpc::Client;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Listing;
@@ -101,6 +101,6 @@ fn on_screen(head: &str, table: &str) -> String {
 
 /// Time of day, which shows that the display is live.
 fn now() -> String {
-    let text = time_text(villein_host::internal::os::clock::Clock::new().read());
+    let text = time_text(villein_host::os::clock::Clock::new().read());
     text.split_once(' ').map(|(_, time)| time.to_owned()).unwrap_or_default()
 }

@@ -5,7 +5,7 @@
 use crate::commands::{Failure, error_text, warn};
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
-use villein_agent::internal::text::escape;
+use villein_agent::text::escape;
 use villein_rpc::RpcError;
 use villein_rpc::reload::Progress;
 

@@ -4,10 +4,10 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
-use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::model::status_items::service_counts;
+use villein_agent::model::problem::listed;
+use villein_agent::model::status_items::service_counts;
 use villein_rpc::Text;
 use villein_rpc::response::{StatusFault, StatusItem};
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::text::escape;
-use villein_agent::internal::text::time::span;
+use villein_agent::model::problem::listed;
+use villein_agent::text::escape;
+use villein_agent::text::time::span;
 use villein_core::gotext::duration;
 use villein_rpc::Text;
 use villein_rpc::voters::{VoterInfo, Voters, VotersChanged};

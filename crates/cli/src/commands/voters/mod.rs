@@ -14,9 +14,9 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::internal::model::join_token::JoinToken;
-use villein_agent::internal::render;
-use villein_agent::internal::text::escape;
+use villein_agent::model::join_token::JoinToken;
+use villein_agent::render;
+use villein_agent::text::escape;
 use villein_rpc::voters::{ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, intent};
 use villein_rpc::{Client, Request, RpcError, Text};
 

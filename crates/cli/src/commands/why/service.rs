@@ -3,17 +3,17 @@
 //! Invariant: the length of the text does not grow with the service.
 
 use serde_json::{Value, json};
-use villein_agent::internal::model::drain::DrainReason;
-use villein_agent::internal::model::problem::listed;
-use villein_agent::internal::model::service::{Health, Instance, is_name};
-use villein_agent::internal::model::status_items::{InstanceLine, OutOfServiceLine, title};
-use villein_agent::internal::ops::status::problems_json;
-use villein_agent::internal::ops::why::service_problems;
-use villein_agent::internal::render::instances::{self, Reasons};
-use villein_agent::internal::text::escape;
+use villein_agent::model::drain::DrainReason;
+use villein_agent::model::problem::listed;
+use villein_agent::model::service::{Health, Instance, is_name};
+use villein_agent::model::status_items::{InstanceLine, OutOfServiceLine, title};
+use villein_agent::ops::status::problems_json;
+use villein_agent::ops::why::service_problems;
+use villein_agent::render::instances::{self, Reasons};
+use villein_agent::text::escape;
 use villein_rpc::response::{Account, Status, StatusFault, StatusItem, Trace};
 use villein_rpc::{Client, RpcError, Text};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 use super::{sections, trace_json};
 use crate::commands::catalog::Catalog;

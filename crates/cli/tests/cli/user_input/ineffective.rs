@@ -4,11 +4,11 @@ use super::{Agent, PROGRAM, WorkDir, eventually, run};
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use villein_agent::internal::config::decoder::decode;
-use villein_agent::internal::config::diagnostic::Severity;
-use villein_agent::internal::config::lint::effect;
-use villein_agent::internal::config::raw::RawConfig;
-use villein_host::internal::preflight::diagnose;
+use villein_agent::config::File;
+use villein_agent::config::decoder::decode;
+use villein_agent::config::diagnostic::Severity;
+use villein_agent::config::lint::effect;
+use villein_host::preflight::validate::diagnose;
 
 const BASE: &str = r#"{"node_name": "here", "bind": "127.45.2.1:0", "rpc_addr": "127.45.2.1:0", "leave_on_terminate": true}"#;
 
@@ -106,9 +106,9 @@ fn shipped_examples_and_guides_have_no_ineffective_setting() {
         let text = fs::read_to_string(&path).unwrap_or_default();
         // The decoder stops after the first value, and refuses objects that are not our configuration.
         let examples = objects(&text).filter_map(|object| decode(object.as_bytes()).ok());
-        for example in examples.filter(|example| example.file != RawConfig::default()) {
-            let flags = RawConfig::default();
-            let merged = RawConfig::merged([packaged.file.clone(), example.file.clone()], &flags);
+        for example in examples.filter(|example| example.file != File::default()) {
+            let flags = File::default();
+            let merged = File::merged([packaged.file.clone(), example.file.clone()], &flags);
             let files = [("agent.json".to_owned(), packaged.clone()), ("example".to_owned(), example)];
 
             let mut found = diagnose(&merged, false).settings;

@@ -7,11 +7,11 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::fs::File;
 use std::net::IpAddr;
 use std::process::Command;
-use villein_agent::internal::model::floating::KernelRequest::{
+use villein_agent::model::floating::KernelRequest::{
     AddRoute, Announce, Probe, Read, RemoveAddress, RemoveRoute, SetAddress,
 };
-use villein_agent::internal::model::floating::{AddressGroup, KernelEvent, KernelRequest, NetworkState};
-use villein_host::internal::net::floating::Kernel;
+use villein_agent::model::floating::{AddressGroup, KernelEvent, KernelRequest, NetworkState};
+use villein_host::net::floating::Kernel;
 
 const BOTH: [&str; 2] = ["10.60.0.100/24", "fd00::100/64"];
 const OWN_MAC: &str = "02:00:00:00:00:01";

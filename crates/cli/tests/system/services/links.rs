@@ -13,7 +13,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use villein_host::internal::fs::files;
+use villein_host::fs::files;
 
 const USER: u32 = 4321;
 const REFUSAL: &str = "is a link of user 4321";

@@ -14,7 +14,7 @@ use crate::limits;
 use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Ballots that are skipped when a lease of an earlier run is resumed: more than that run can have used after the last one
 /// that it reported, and few beside [`limits::BALLOTS_SAVED`].

@@ -22,7 +22,7 @@ use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Knowledge of a voter about a lease, for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]

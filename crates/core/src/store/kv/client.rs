@@ -11,7 +11,7 @@ use super::watches::Watches;
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
 use std::sync::Arc;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Pause before a question is repeated. It grows with the time that the question has waited.
 const REPEAT_MIN: Duration = Duration::from_millis(250);

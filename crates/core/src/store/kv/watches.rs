@@ -6,7 +6,7 @@ use super::limits::{PATIENCE, REQUESTS, WATCHES};
 use super::message::ListedWatch;
 use super::request::{Block, Error, Limit, Read, Scope};
 use crate::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Watches {

@@ -10,7 +10,7 @@ use crate::store::list::successor;
 use crate::store::{Body, Host, HostReport, Progress, Refusal, ReplicaId, Request, SEATS, VoterList};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Pause before a message is repeated.
 const REPEAT: Duration = Duration::from_millis(250);

@@ -7,7 +7,7 @@ use crate::store::{
 };
 use crate::text::Text;
 use crate::time::Duration;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// What a recovery skips, to get past whatever the lost voters alone knew. Tokens follow the clock, in microseconds, so
 /// that is more than a year.

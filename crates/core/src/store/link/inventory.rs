@@ -7,7 +7,7 @@ use crate::store::{HostReport, LogId, LogVersion, Position, Refusal, Status, Uno
 use crate::text::Text;
 use std::cmp::Reverse;
 use std::net::SocketAddr;
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// The members that are asked, by name.
 pub(super) type Reports = SortedMap<Text, Respondent>;

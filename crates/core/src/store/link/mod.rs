@@ -36,7 +36,7 @@ use crate::text::Text;
 use crate::time::{Duration, Instant};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// Pauses before a voter sends its list to all members, after a start or a change. The last one repeats.
 const ANNOUNCEMENTS: [Duration; 3] =

@@ -8,7 +8,7 @@ use crate::store::kv::{Answers, Asks, limits};
 use crate::store::{Part, encode};
 use crate::text::Text;
 use std::collections::VecDeque;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Upper bound of the bytes of a part's datagram beside its contents and its sender's name.
 const ENVELOPE: usize = 80;

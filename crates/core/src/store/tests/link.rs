@@ -1,11 +1,11 @@
 //! What one link answers. `cargo xtask sim store` tests links together.
 
 use super::{envelope, list, stored};
-use villein_core::internal::store::kv::{
+use villein_core::store::kv::{
     self, Answer, Answers, Ask, Block, Error, Found, Item, Op, Page, Query, Read, ReplicaDetails, Scope,
     Verb, limits,
 };
-use villein_core::internal::store::{
+use villein_core::store::{
     Action, Body, Config, Envelope, Input, Leadership, LeaseStatus, Link, ListVersion, Local, LogVersion,
     Stored, ToAgent,
 };

@@ -1,7 +1,7 @@
 //! Commands that come right after an agent's start, while its replica still opens a log without an owner.
 
 use super::link::{config, give_at};
-use villein_core::internal::store::{
+use villein_core::store::{
     Action, Command, Config, Envelope, Host, Input, Link, LogId, Outcome, Position, Refusal, Status, ToAgent,
     UnownedLog,
 };

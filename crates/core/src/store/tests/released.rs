@@ -5,11 +5,11 @@
 
 use super::{envelope, list};
 use std::fmt::Write as _;
-use villein_core::internal::store::kv::{
+use villein_core::store::kv::{
     Answer, Answers, Ask, Asks, Change, Conflict, Entry, Error, Found, Item, Limit, ListedWatch, Op, Page,
     Query, Read, ReplicaDetails, Scope, Session, Usage, Verb, Write,
 };
-use villein_core::internal::store::{
+use villein_core::store::{
     Body, Envelope, Host, HostChange, HostDetails, HostReport, Intent, Leadership, LeaseStatus, LogVersion,
     Margin, Observation, Part, Poll, Position, Progress, ProgressDetails, Refusal, Replication, Request,
     StaticList, Status, Step, ToReplica, UnownedLog, encode,

@@ -5,7 +5,7 @@
 
 pub(crate) mod codec;
 #[cfg(any(test, feature = "conformance"))]
-pub(crate) mod fuzz;
+pub mod fuzz;
 pub(crate) mod records;
 
 use self::codec::{Message, Request, find, messages, text, u32_at};
@@ -20,7 +20,7 @@ use nix::sys::socket::{
 use socket2::SockRef;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::{fmt, io};
-use villein_agent::internal::model::floating::KernelRoute;
+use villein_agent::model::floating::KernelRoute;
 
 const NLMSGERR_ATTR_MSG: u16 = 1;
 

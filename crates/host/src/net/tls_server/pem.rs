@@ -12,9 +12,9 @@ use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, Error, RootCertStore};
 use std::path::Path;
 use std::sync::Arc;
-use villein_agent::internal::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::internal::io::TlsFiles;
-use villein_agent::internal::text::encoding;
+use villein_agent::config::diagnostic::{Diagnostic, Severity};
+use villein_agent::io::tls::TlsFiles;
+use villein_agent::text::encoding;
 
 /// The authorities of client certificates.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use rustix::io::Errno;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use villein_host::internal::fs::files::{exchange, save};
+use villein_host::fs::files::{exchange, save};
 
 const ACL: &str = "system.posix_acl_access";
 

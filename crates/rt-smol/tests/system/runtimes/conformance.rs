@@ -3,7 +3,7 @@
 //! They count the resources of the whole process, so each test has its own.
 
 use villein_host::conformance;
-use villein_host::internal::testing::alone;
+use villein_host::os::alone::alone;
 use villein_rt_smol::run;
 
 #[test]
@@ -15,7 +15,7 @@ fn runtime_conforms() {
 #[test]
 fn runtime_with_claimed_reactor_conforms() {
     alone(|| {
-        villein_rt_smol::internal::claim_reactor();
+        villein_rt_smol::claim_reactor();
         conformance::all(run);
     });
 }

@@ -8,8 +8,7 @@ use super::{REUNION, Trial, Verdict};
 use crate::agents::plan::{Operation, Scope};
 use crate::network::HostId;
 use serde_json::json;
-use villein_agent::internal::io::Input;
-use villein_agent::io::Signal;
+use villein_agent::io::{Input, Signal};
 use villein_core::time::Duration;
 
 /// Time after which the offer of a live and silent host has expired (elections.md 5).

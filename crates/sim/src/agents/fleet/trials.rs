@@ -6,15 +6,15 @@ use crate::agents::plan::{Operation, Step, VOTERS, name};
 use crate::agents::site::clients::decode;
 use crate::agents::site::machine::KEY;
 use crate::network::HostId;
-use villein_agent::internal::client::drain::{self, Answer, DrainClient, Order, Target};
-use villein_agent::internal::client::exec::Pace;
-use villein_agent::internal::model::drain::DrainReason;
+use villein_agent::client::drain::{self, Answer, DrainClient, Order, Target};
+use villein_agent::client::exec::Pace;
+use villein_agent::model::drain::DrainReason;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
 use villein_rpc::kv::KvRequest;
 use villein_rpc::request::{Key, StatusOf};
 use villein_rpc::response::{Status, StatusFault};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// The key in the template of every host, and the bytes of its values.
 const CERTIFICATE: &str = "setting";

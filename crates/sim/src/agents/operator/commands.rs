@@ -4,15 +4,15 @@ use super::{LOOK, Operator, Planted, Rule, Verdict};
 use crate::agents::plan::Operation;
 use crate::agents::site::clients::{decode, suggested_source};
 use crate::network::HostId;
-use villein_agent::internal::client::drain::{Answer, DrainClient, Order, Outcome, Step, Target};
-use villein_agent::internal::model::drain::DrainReason;
+use villein_agent::client::drain::{Answer, DrainClient, Order, Outcome, Step, Target};
+use villein_agent::model::drain::DrainReason;
 use villein_core::time::Duration;
 use villein_rpc::kv::{KvOp, KvReply, KvRequest};
 use villein_rpc::request::{ForceLeave, StatusOf};
 use villein_rpc::response::{FromReply, Status};
 use villein_rpc::voters::{ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent};
 use villein_rpc::{Request, Text};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Longest time that any command or wait may take. It is also the `-timeout` of a drain.
 const PATIENCE: Duration = Duration::from_mins(1);

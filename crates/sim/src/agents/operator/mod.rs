@@ -19,10 +19,10 @@ use crate::network::HostId;
 use crate::seed::Seed;
 use clap::ValueEnum;
 use villein_core::crypto::Key;
-use villein_core::internal::store::{Stored, VoterList};
 use villein_core::rng::Rng;
+use villein_core::store::{Stored, VoterList};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Hosts in a cluster, and machines in a world. A machine that is removed is not used again.
 const HOSTS: usize = 7;

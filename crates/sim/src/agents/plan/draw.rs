@@ -9,7 +9,7 @@ use crate::seed::Seed;
 use clap::ValueEnum;
 use villein_core::rng::Rng;
 use villein_core::time::Duration;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// One random world in so many has the full ending. With the aimed ones, that makes a tenth.
 const FULL_ENDINGS: usize = 20;

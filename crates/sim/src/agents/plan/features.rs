@@ -5,7 +5,7 @@ use crate::network::HostId;
 use serde::{Deserialize, Serialize};
 use villein_core::rng::Rng;
 use villein_core::time::Duration;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 /// The first hosts have the keys of the encrypted prefix.
 pub(in crate::agents) const KEY_HOLDERS: u32 = 2;

@@ -9,7 +9,7 @@ use crate::agents::truth::instances::{Instance, label, service_at};
 use crate::agents::truth::traffic::{Cause, Exclusion};
 use crate::network::HostId;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time in which news reaches an agent that is in contact with its source, also after a short loss of all packets.
 const SPREAD: Duration = Duration::from_secs(4);

@@ -13,7 +13,7 @@ use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::{Status, StatusFault, verdict};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Pause between two rounds of questions about one problem.
 const REPEAT: Duration = Duration::from_secs(15);

@@ -8,12 +8,11 @@ use crate::agents::site::machine::SNAPSHOT;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::instances::{Target, registered_port, service_at};
 use crate::network::HostId;
-use villein_agent::internal::agent::lists;
-use villein_agent::internal::model::service::State;
-use villein_agent::internal::model::service::endpoint::Endpoint;
+use villein_agent::model::service::State;
+use villein_agent::model::service::endpoint::Endpoint;
 use villein_core::member::Status;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The containers that an agent has announced and stored, by host and port.
 pub(super) type Announced = SortedSet<(HostId, u16)>;
@@ -26,7 +25,7 @@ pub(super) fn seen_by(agent: &SiteHost, owner: HostId) -> SortedMap<u16, State> 
 }
 
 pub(super) fn all_seen_by(agent: &SiteHost, owner: HostId) -> SortedMap<u16, State> {
-    let list = lists(&agent.agent).get(name(owner).as_bytes());
+    let list = agent.agent.lists().get(name(owner).as_bytes());
     let endpoints = list.iter().flat_map(|list| list.instances()).filter_map(Endpoint::read);
     endpoints.map(|one| (one.service.port, one.service.state)).collect()
 }
@@ -97,7 +96,7 @@ impl Oracle {
         stored: &str,
         now: Instant,
     ) -> Verdict {
-        let has_published = lists(&host.agent).version(name(host.id).as_bytes()) > 0;
+        let has_published = host.agent.lists().version(name(host.id).as_bytes()) > 0;
         // Without those and without its disk, an agent cannot tell this start from a boot, after which they must go.
         let is_in_doubt = host.history.lacks_results && host.hung_until > host.run.started && own.is_empty();
 

@@ -9,7 +9,7 @@ use crate::agents::site::keys::{SETTING_FILE, TTL, stored};
 use crate::agents::site::machine::SNAPSHOT;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::{HostId, Transport};
-use villein_core::internal::store::{Role, Seat, VoterList};
+use villein_core::store::{Role, Seat, VoterList};
 use villein_core::time::Duration;
 
 /// Time in which a client that retries is served. A leader may take 5 s to give way, and a request 6 s to fail.

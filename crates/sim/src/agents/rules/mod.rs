@@ -24,12 +24,12 @@ use super::site::{SiteHost, SiteWorld};
 use super::truth::Removal;
 use crate::network::HostId;
 use std::fmt;
-use villein_agent::internal::model::out_of_service::{self, OutOfService};
-use villein_agent::internal::model::service::{self, State};
 use villein_agent::limits::CHECK_AWAITED;
+use villein_agent::model::out_of_service::{self, OutOfService};
+use villein_agent::model::service::{self, State};
 use villein_core::member::{Status, Tags};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Time for an agent to learn a result, and for the rules to look.
 const SLACK: Duration = Duration::from_secs(1);

@@ -13,7 +13,7 @@ use crate::agents::truth::HEALING;
 use crate::agents::truth::instances::service_at;
 use crate::network::HostId;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time between two samples of the instances. A problem must last 8 s to be reported, so no sample misses one.
 const SAMPLE: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use super::{Oracle, Rule, Verdict, instances};
 use crate::agents::plan::{APP, Scope, Service, name};
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 impl Oracle {
     pub(super) fn readers(&mut self, world: &SiteWorld<'_>) -> Verdict {

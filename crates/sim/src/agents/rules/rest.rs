@@ -8,10 +8,10 @@ use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::instances::{Instance, label, service_at};
 use crate::leases::kernel::ADDRESSES;
 use std::net::IpAddr;
-use villein_agent::internal::model::out_of_service;
-use villein_agent::internal::model::service::{self, State};
+use villein_agent::model::out_of_service;
+use villein_agent::model::service::{self, State};
 use villein_core::member::{Status, Tags};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// The hosts that are not gone for good.
 pub(in crate::agents) fn present<'w>(world: &'w SiteWorld<'_>) -> impl Iterator<Item = &'w SiteHost> {

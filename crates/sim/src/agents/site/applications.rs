@@ -6,7 +6,7 @@ use crate::agents::plan::{APP, RENEWING, REPORTING};
 use crate::agents::truth::instances::registered_port;
 use crate::network::HostId;
 use serde_json::json;
-use villein_agent::internal::api::CONSUL_CONN;
+use villein_agent::api::consul::CONSUL_CONN;
 use villein_core::time::Duration;
 
 const RENEWAL: Duration = Duration::from_secs(2);

@@ -5,8 +5,8 @@ use crate::agents::planted::Fault;
 use crate::agents::world::EPOCH;
 use crate::network::HostId;
 use serde_json::{Value, json};
-use villein_agent::internal::io::{Input, TlsFiles, TlsOutcome, Validity};
-use villein_agent::io::Signal;
+use villein_agent::io::tls::{TlsFiles, TlsOutcome, Validity};
+use villein_agent::io::{Input, Signal};
 use villein_core::time::{Duration, Instant};
 
 pub(super) const TLS_ADDRESS: &str = "127.0.0.1:7381";

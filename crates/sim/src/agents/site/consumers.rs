@@ -14,13 +14,11 @@ use serde_json::Value;
 use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
 use std::net::IpAddr;
-use villein_agent::internal::agent::{has_stale_services, lists};
-use villein_agent::internal::api::CONSUL_CONN;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Socket};
+use villein_agent::api::consul::CONSUL_CONN;
+use villein_agent::io::{Conn, ConnEvent, ConnOp, Input, Socket};
 use villein_agent::limits::DNS_INDEX_PAUSE;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Marks the number of a connection that carries one request.
 pub(super) const SINGLE_REQUEST: u64 = 1 << 40;
@@ -118,9 +116,9 @@ impl SiteWorld<'_> {
 
     fn ask_agent(&mut self, id: HostId, is_forced: bool) {
         let (now, host) = (self.now, &self.hosts[id.index()]);
-        let is_stale = has_stale_services(&host.agent);
+        let is_stale = host.agent.has_stale_services();
         let version =
-            [host.run.number, host.agent.node().changes(), lists(&host.agent).changes(), is_stale.into()];
+            [host.run.number, host.agent.node().changes(), host.agent.lists().changes(), is_stale.into()];
         let lacks_list = host.answers.http.is_none() || host.watcher.needs_list;
         let is_due = is_forced || version != host.answers.version || lacks_list && !is_stale;
         if !is_due && now < host.answers.next_query {

@@ -7,14 +7,14 @@ use super::{Event, SiteWorld};
 use crate::agents::plan::{Operation, Scope, Service, Step, name};
 use crate::agents::planted::Fault;
 use crate::network::HostId;
-use villein_agent::internal::client::exec::{Action, Dispatcher, Input, Pace, Targets};
-use villein_agent::internal::model::service::host_of;
+use villein_agent::client::exec::{Action, Dispatcher, Input, Pace, Targets};
 use villein_agent::io::ChildStatus;
+use villein_agent::model::service::host_of;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::request::{Exec, Stop};
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Record, Request, Response, Session, Text};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time for which a script that drains first has its service down.
 const RESTART: Duration = Duration::from_secs(2);

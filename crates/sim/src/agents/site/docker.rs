@@ -3,17 +3,15 @@
 //! Two containers start with each boot. Each start has a new port, so a port names one run of one container.
 
 use super::{Event, SiteWorld};
-use crate::agents::plan::APP;
-use crate::agents::plan::SLOTS;
+use crate::agents::plan::{APP, SLOTS};
 use crate::agents::planted::Fault;
 use crate::agents::world::Message;
 use crate::network::HostId;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{ChildId, ChildStatus, FileContents};
+use villein_agent::io::{ChildId, ChildStatus, FileContents, Input};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 #[derive(Default)]
 pub(in crate::agents) struct Docker {

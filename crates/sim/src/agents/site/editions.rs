@@ -10,12 +10,12 @@ use super::{SiteHost, SiteWorld};
 use crate::agents::plan::{KeyChange, Template};
 use crate::agents::planted::Fault;
 use crate::network::HostId;
-use villein_agent::internal::io::{Input, Preflight, Review, ReviewRequest};
-use villein_agent::io::{FileContents, Signal};
+use villein_agent::io::preflight::{Preflight, Review, ReviewRequest};
+use villein_agent::io::{FileContents, Input, Signal};
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
 use villein_rpc::reload::{Reload, ReloadReport};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// The tag that has the number of the edition.
 pub(super) const TAG: &str = "edition";

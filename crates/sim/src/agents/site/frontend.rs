@@ -9,8 +9,8 @@ use crate::agents::world::Message;
 use crate::network::{HostId, Transport};
 use serde_json::{Value, json};
 use std::net::IpAddr;
-use villein_agent::internal::io::{Input, UrlProbe};
-use villein_agent::io::{ChildId, ChildStatus};
+use villein_agent::io::probe::UrlProbe;
+use villein_agent::io::{ChildId, ChildStatus, Input};
 use villein_core::time::{Duration, Instant};
 
 pub(in crate::agents) const FRONTEND_FILE: &str = "/etc/frontend/site.cfg";

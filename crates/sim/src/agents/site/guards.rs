@@ -8,14 +8,13 @@ use crate::agents::plan::Scope;
 use crate::agents::planted::Fault;
 use crate::agents::world::Message;
 use crate::network::HostId;
-use villein_agent::internal::features::duties::guard::{
+use villein_agent::features::duties::guard::{
     Action, Conversation, GuardAction, GuardInput, GuardMachine, GuardSpec, Input, Job, ORDER, Place,
     protocol,
 };
-use villein_agent::internal::features::duties::supervisor::guard_file;
-use villein_agent::internal::io::Input as AgentInput;
-use villein_agent::internal::model::floating::KernelEvent;
-use villein_agent::io::{ChildId, ChildStatus, Conn, Printed, Program};
+use villein_agent::features::duties::supervisor::guard_file;
+use villein_agent::io::{ChildId, ChildStatus, Conn, Input as AgentInput, Printed, Program};
+use villein_agent::model::floating::KernelEvent;
 use villein_core::time::{Duration, Instant};
 
 /// Pause between two looks for the next agent.

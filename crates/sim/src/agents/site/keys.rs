@@ -9,12 +9,11 @@ use crate::agents::planted::Fault;
 use crate::agents::world::Message;
 use crate::network::HostId;
 use std::net::SocketAddr;
-use villein_agent::internal::api::CONSUL_CONN;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Conn, ConnEvent, ConnOp};
-use villein_core::internal::store::Stored;
+use villein_agent::api::consul::CONSUL_CONN;
+use villein_agent::io::{Conn, ConnEvent, ConnOp, Input};
+use villein_core::store::Stored;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Marks the number of a connection of such a client.
 pub(super) const KEY_CLIENT: u64 = 1 << 41;

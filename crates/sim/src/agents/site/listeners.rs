@@ -10,10 +10,9 @@ use crate::network::HostId;
 use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use villein_agent::Agent;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Conn, ConnEvent, ConnOp};
+use villein_agent::io::{Conn, ConnEvent, ConnOp, Input};
 use villein_core::time::Duration;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 pub(super) const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 40_000);
 

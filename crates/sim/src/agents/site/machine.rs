@@ -26,18 +26,17 @@ use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::ops::Range;
 use villein_agent::Agent;
-use villein_agent::config::{self, HostFacts};
-use villein_agent::internal::config::enrollment::Enrollment;
-use villein_agent::internal::config::setup::{RawSources, Setup};
-use villein_agent::internal::config::values;
-use villein_agent::internal::model::join_token::ClusterRef;
+use villein_agent::config::enrollment::Enrollment;
+use villein_agent::config::setup::Setup;
+use villein_agent::config::{self, HostFacts, Sources, values};
 use villein_agent::io::ConfigFile;
+use villein_agent::model::join_token::ClusterRef;
 use villein_core::crypto::{Key, Keyring};
-use villein_core::internal::Snapshot;
+use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::response::Status;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// `every` and `failures` of all checks, and the two values that their `timeout` can have.
 pub(in crate::agents) const CHECK_EVERY: Duration = Duration::from_secs(4);
@@ -333,7 +332,7 @@ impl Machine {
     ) -> Agent {
         let file = self.config_file(plan);
         let mut sources =
-            RawSources { paths: vec![file.path.clone().into()], is_binary: true, ..RawSources::default() };
+            Sources { paths: vec![file.path.clone().into()], is_binary: true, ..Sources::default() };
         sources.read(&[file]).expect("the configuration is valid");
         if let Some(bytes) = files.get(&format!("{SNAPSHOT}.{}", Enrollment::EXTENSION)) {
             sources.enrollment = Enrollment::decode(bytes).expect("the agent has written it");

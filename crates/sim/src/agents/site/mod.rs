@@ -42,14 +42,12 @@ use crate::say;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use villein_agent::Agent;
-use villein_agent::internal::agent::copied_files;
-use villein_agent::internal::api::CONSUL_CONN;
-use villein_agent::internal::features::duties::guard;
-use villein_agent::internal::io::{Action, Input};
-use villein_agent::io::{self, Conn, FileOp, KeepOp, ProcessEnv, Socket};
+use villein_agent::api::consul::CONSUL_CONN;
+use villein_agent::features::duties::guard;
+use villein_agent::io::{self, Action, Conn, FileOp, Input, KeepOp, ProcessEnv, Socket};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 pub(super) type SiteWorld<'a> = World<Site<'a>>;
 pub(super) type SiteHost = Host<Machine>;
@@ -363,7 +361,7 @@ impl<'a> SiteWorld<'a> {
         let agent: Agent = host.agent(plan, (host.snapshot.bytes(), &host.files), seed, self.now);
         let (boot, events) = (host.boot.to_string(), host.events.clone());
         host.history.lacks_results = !host.has_stored_results();
-        if let Some(paths) = copied_files(&agent) {
+        if let Some(paths) = agent.copied_files() {
             host.files.retain(|name, _| !paths.iter().any(|path| path == name));
             host.events.clear();
         }
@@ -378,7 +376,7 @@ impl<'a> SiteWorld<'a> {
         self.replace_agent(id, agent);
         let service = Some(io::Service { unit: operations::UNIT.to_owned(), is_of_user: false });
         let run_files = machine::RUN_FILES.into();
-        self.give(id, Input::Surroundings(ProcessEnv { boot, run_files, service, is_first: false }));
+        self.give(id, Input::ProcessEnv(ProcessEnv { boot, run_files, service, is_first: false }));
         self.give(id, Input::Boottime { ahead: Duration::ZERO });
         self.give(id, Input::Started);
         self.give(id, Input::EventsRead(&events));

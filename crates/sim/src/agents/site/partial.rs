@@ -8,10 +8,9 @@ use crate::agents::plan::name;
 use crate::agents::world::Message;
 use crate::network::{Change, HostId, Transport};
 use std::net::SocketAddr;
-use villein_agent::internal::api::CONSUL_CONN;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Conn, ConnEvent};
-use villein_core::internal::store::Seat;
+use villein_agent::api::consul::CONSUL_CONN;
+use villein_agent::io::{Conn, ConnEvent, Input};
+use villein_core::store::Seat;
 use villein_core::time::{Duration, Instant};
 
 /// Marks the number of a connection whose client never reads.

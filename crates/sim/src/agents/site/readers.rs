@@ -11,12 +11,11 @@ use crate::agents::world::Message;
 use crate::network::HostId;
 use serde_json::Value;
 use std::net::SocketAddr;
-use villein_agent::internal::api::CONSUL_CONN;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Conn, ConnEvent, ConnOp};
+use villein_agent::api::consul::CONSUL_CONN;
+use villein_agent::io::{Conn, ConnEvent, ConnOp, Input};
 use villein_core::time::Duration;
 use villein_rpc::response::Finding;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Pauses of a watcher before its next request, after a success and after an error.
 const TURNAROUND: Duration = Duration::from_millis(1);

@@ -1,7 +1,7 @@
 //! What the handlers of `problem` know: the alerts that they have received, and that no later message has ended.
 
 use serde_json::Value;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The open alerts, by their IDs.
 #[derive(Default)]

@@ -5,7 +5,7 @@
 
 use crate::network::HostId;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time in which a host without a past has joined. Until then it may take events for older than itself.
 const JOIN: Duration = Duration::from_secs(150);

@@ -6,7 +6,7 @@ use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::{HostId, Transport};
 use std::ops::Range;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Time in which a cluster that is otherwise in order marks a dead member as failed. The manual has 3 to 4 s.
 pub(in crate::agents) const DETECTION: Duration = Duration::from_secs(7);

@@ -6,9 +6,9 @@ use crate::agents::site::SiteHost;
 use crate::agents::site::docker::container_name;
 use crate::network::HostId;
 use std::collections::BTreeMap;
-use villein_agent::internal::client::drain::Outcome;
+use villein_agent::client::drain::Outcome;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// An instance of any kind: its host, and its port.
 pub(in crate::agents) type Instance = (HostId, u16);

@@ -21,11 +21,11 @@ use super::site::notifications::Notification;
 use super::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
 use std::ops::Range;
-use villein_agent::internal::client::drain::Outcome;
+use villein_agent::client::drain::Outcome;
 use villein_core::Node;
 use villein_core::member::Member;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Agents count `-for` in whole seconds of the time of day.
 const ROUNDING: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use crate::agents::site::machine::{CHECK_EVERY, CHECK_FAILURES, CHECK_TIMEOUTS};
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time for an agent to act on what it has been told.
 const SLACK: Duration = Duration::from_secs(1);

@@ -22,13 +22,13 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
-use villein_agent::internal::agent::store_log;
-use villein_agent::internal::io::{Action, Input, SyncTarget};
-use villein_agent::io::{ChildId, ChildStatus, Clock, Conn, ConnEvent, Contents, FileOp, Outbox, Socket};
+use villein_agent::io::{
+    Action, ChildId, ChildStatus, Clock, Conn, ConnEvent, Contents, FileOp, Input, Outbox, Socket, SyncTarget,
+};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// Bytes of the headers of Ethernet, IP and UDP.
 const DATAGRAM_HEADERS: u64 = 42;
@@ -420,7 +420,7 @@ impl<E: Environment> World<E> {
     pub fn give(&mut self, id: HostId, input: Input<'_>) {
         let host = &self.hosts[id.index()];
         let has_log =
-            || store_log(&host.agent).is_some_and(|log| host.files.contains_key(&log.display().to_string()));
+            || host.agent.store_log().is_some_and(|log| host.files.contains_key(&log.display().to_string()));
         if matches!(input, Input::Started) && has_log() {
             self.give(id, Input::StoreLogFound);
         }
@@ -536,7 +536,7 @@ impl<E: Environment> World<E> {
         // There is nothing to kill.
     }
 
-    pub(super) fn log_position(&self, _: HostId, _: &str) -> Option<villein_core::internal::store::Position> {
+    pub(super) fn log_position(&self, _: HostId, _: &str) -> Option<villein_core::store::Position> {
         None
     }
 

@@ -4,11 +4,10 @@
 
 use super::{DISK_FULL, Environment, Event, Host, World};
 use crate::network::HostId;
-use villein_agent::internal::io::{Action, Input};
-use villein_agent::io::FileContents;
-use villein_core::internal::store::{Frames, Position, ToAgent, frame};
+use villein_agent::io::{Action, FileContents, Input};
+use villein_core::store::{Frames, Position, ToAgent, frame};
 use villein_core::time::{Duration, Instant};
-use villein_store::internal::{self as store, DiskOp, Replica};
+use villein_store::{self as store, DiskOp, Replica};
 
 const SLOW_SYNC: Duration = Duration::from_secs(2);
 

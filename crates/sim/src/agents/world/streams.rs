@@ -3,10 +3,9 @@
 use super::{Environment, Event, Message, SLOW_LINK_DELAY, World};
 use crate::network::{HostId, Latency};
 use std::collections::VecDeque;
-use villein_agent::internal::io::Input;
-use villein_agent::io::{Conn, ConnEvent, ConnOp, StreamId};
+use villein_agent::io::{Conn, ConnEvent, ConnOp, Input, StreamId};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 const REFUSED: &str = "connection refused";
 const RETRANSMISSION: Duration = Duration::from_millis(400);

@@ -10,8 +10,8 @@ use crate::state::{Command, Entry, State};
 use crate::tests::{header, list, written};
 use crate::wire::{Addressed, Digest, Numbered, Packet, Part, Relayed, Remedy};
 use raft::eraftpb::{Message, MessageType};
-use villein_core::internal::store::kv::{Answer, Answers, Ask, Asks, ReplicaDetails, Verb};
-use villein_core::internal::store::{LogVersion, Position, Progress, Refusal, Request, encode};
+use villein_core::store::kv::{Answer, Answers, Ask, Asks, ReplicaDetails, Verb};
+use villein_core::store::{LogVersion, Position, Progress, Refusal, Request, encode};
 
 const LOG: &[u8] = include_bytes!("../../../tests/golden/0.6.0/log");
 

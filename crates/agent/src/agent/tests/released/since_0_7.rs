@@ -24,7 +24,7 @@ use serde_json::{Map, Value};
 use std::fmt::Debug;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use villein_core::internal::catalog::List;
+use villein_core::catalog::List;
 use villein_core::member::{Status, Tags};
 use villein_core::text::Text;
 

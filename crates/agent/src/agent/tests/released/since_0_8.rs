@@ -9,7 +9,6 @@ use crate::cx::file_stamps::{FileKey, FileStamp};
 use crate::features::duties::guard::protocol::{self, GuardOrder, GuardStatus};
 use crate::features::duties::standbys;
 use crate::features::files::wanted_services::{self, Supply};
-use crate::internal::records::{catalog_file, departures};
 use crate::io::tls::Validity;
 use crate::model::encryption::{EncryptedPrefixes, Mode, Prefix, ValueKey};
 use crate::model::exposure::{Exposure, Kind};
@@ -21,11 +20,12 @@ use crate::model::service::endpoint::Endpoint;
 use crate::model::service::provider::tests::{provider, shown};
 use crate::model::service::twin::Twin;
 use crate::model::service::{Provider, Service, State};
+use crate::records::{catalog_file, departures};
 use std::path::Path;
 use std::sync::Arc;
-use villein_core::internal::catalog::List;
-use villein_core::internal::store::kv::{Op, Verb};
+use villein_core::catalog::List;
 use villein_core::member::Tags;
+use villein_core::store::kv::{Op, Verb};
 use villein_core::text::Text;
 
 /// One message in each line: its name, a space, and its bytes in hexadecimal.

@@ -15,7 +15,7 @@ use crate::model::peer::{HostReport, PeerMessage, trailer};
 use crate::model::problem::Code;
 use crate::model::site_result::{SiteRequest, SiteResult};
 use crate::records::departures;
-use villein_core::internal::catalog::List;
+use villein_core::catalog::List;
 use villein_core::time::Duration;
 
 /// One message in each line: its name, a space, and its bytes in hexadecimal.

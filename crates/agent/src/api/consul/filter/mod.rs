@@ -15,7 +15,6 @@ use crate::limits::{CONSUL_FILTER_BYTES, CONSUL_FILTER_WIDTH, FILTER_EXPRESSIONS
 use crate::text::escape;
 use std::cmp::Ordering;
 use villein_core::expression::{self, Allowance, Extent};
-use villein_core::internal::{limit_width, width_of};
 use villein_core::limits::{EXPRESSION_PROGRAM, EXPRESSIONS, EXPRESSIONS_PROGRAM};
 
 /// A valid expression for the elements of one route. Two are equal if their texts are.
@@ -58,10 +57,10 @@ impl Expression {
         let patterns = terms.iter().filter(|term| term.operator == Operator::Matches).count();
         let mut allowance = Allowance::new(patterns, FILTER_EXPRESSIONS_TEXT)
             .ok_or_else(|| format!("it has more than {EXPRESSIONS} regular expressions"))?;
-        limit_width(&mut allowance, CONSUL_FILTER_WIDTH);
+        allowance.limit_width(CONSUL_FILTER_WIDTH);
         let comparisons = terms.into_iter().map(|term| Comparison::new(term, shape, &mut allowance));
         let comparisons = comparisons.collect::<Result<_, _>>()?;
-        Ok(Expression { text: text.to_owned(), logic, comparisons, width: width_of(&allowance) })
+        Ok(Expression { text: text.to_owned(), logic, comparisons, width: allowance.width() })
     }
 
     pub(super) fn selects(&self, element: Element<'_>) -> bool {

@@ -4,7 +4,7 @@ use crate::api::consul::keys::Keys;
 use crate::cx::Cx;
 use crate::model::kv::{from_base64, session_id, verb};
 use serde_json::Value;
-use villein_core::internal::store::kv::{Op, Session};
+use villein_core::store::kv::{Op, Session};
 use villein_core::time::Duration;
 
 /// Consul's default.

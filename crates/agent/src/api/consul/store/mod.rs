@@ -23,7 +23,7 @@ use crate::model::encryption::Mode;
 use crate::model::kv::{describe, session_id};
 use crate::records::View;
 use std::net::SocketAddr;
-use villein_core::internal::store::kv::{self, Block, Change, Error, Op, Query, Read, Scope, Verb};
+use villein_core::store::kv::{self, Block, Change, Error, Op, Query, Read, Scope, Verb};
 use villein_core::text::Text;
 
 const PARAMETERS: [&str; 9] =

@@ -3,7 +3,7 @@
 //! Invariant: the client gets the keys that it would get from the whole tree, and they are of one moment.
 
 use crate::api::access::Grant;
-use villein_core::internal::store::kv::{Entry, Found, Item, Op, Query, Scope, Verb, limits};
+use villein_core::store::kv::{Entry, Found, Item, Op, Query, Scope, Verb, limits};
 use villein_core::text::Text;
 
 /// The list of names that a client has asked for.

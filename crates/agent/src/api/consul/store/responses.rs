@@ -17,9 +17,9 @@ use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::sync::Arc;
 use villein_core::gotext::quote;
-use villein_core::internal::store::kv::{Conflict, Entry, Error, Found, Item, Limit, Op, Session, Verb};
+use villein_core::store::kv::{Conflict, Entry, Error, Found, Item, Limit, Op, Session, Verb};
 use villein_core::text::Text;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]

@@ -11,11 +11,10 @@ use crate::model::records::weight;
 use crate::text::{gojson, time};
 use serde_json::json;
 use villein_core::coordinate::Coordinate;
-use villein_core::internal::MemberHead;
-use villein_core::member::Member;
+use villein_core::member::{Member, MemberHead};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 #[derive(Debug)]
 pub(super) struct Members {

@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use villein_core::text::Text;
 use villein_rpc::response::Status;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// The instances that a client asks for.
 #[derive(Clone, Debug)]

@@ -13,7 +13,6 @@ use crate::render::OWN_PORT;
 use crate::render::prometheus::{self, HttpsTargets};
 use crate::render::selector::{Choice, LiveAddresses};
 use std::sync::Arc;
-use villein_core::internal::barred;
 use villein_core::text::Text;
 use villein_rpc::response::Member;
 
@@ -58,7 +57,7 @@ pub(in crate::api::http) fn respond(
             hosts: members.iter().map(|member| cx.services.provider(&member.name).cloned()).collect(),
             live: LiveAddresses::of(&members),
             https: HttpsTargets::of(&https::listeners(cx.services)),
-            expelled: barred(cx.node).cloned().collect(),
+            expelled: cx.node.barred().cloned().collect(),
             members,
         }))
     });

@@ -3,12 +3,12 @@ use crate::config::decoder::decode;
 use crate::config::diagnostic::key_errors;
 use crate::config::raw::find_setting;
 
-fn config(text: &str) -> RawConfig {
+fn config(text: &str) -> File {
     decode(text.as_bytes()).expect(text).file
 }
 
 /// The warnings about files named a, b and c. A `!` marks a harmful setting.
-fn warnings_with(texts: &[&str], flags: &RawConfig) -> Vec<String> {
+fn warnings_with(texts: &[&str], flags: &File) -> Vec<String> {
     let named = ["a", "b", "c"].into_iter().zip(texts);
     let files: Vec<_> =
         named.map(|(name, text)| (name.to_owned(), decode(text.as_bytes()).expect(text))).collect();
@@ -20,7 +20,7 @@ fn warnings_with(texts: &[&str], flags: &RawConfig) -> Vec<String> {
 }
 
 fn warnings(texts: &[&str]) -> Vec<String> {
-    warnings_with(texts, &RawConfig::default())
+    warnings_with(texts, &File::default())
 }
 
 #[track_caller]

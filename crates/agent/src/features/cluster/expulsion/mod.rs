@@ -24,7 +24,6 @@ use crate::model::problem::listed;
 use crate::model::voters::lacks_quorum_without;
 use crate::text::escape;
 use std::collections::{BTreeMap, VecDeque};
-use villein_core::internal::barred;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::note::Level;
@@ -79,7 +78,7 @@ impl Expulsion {
     pub(super) fn barred_with(&self, next: Option<&Seal>, cx: &Cx<'_>) -> Vec<Vec<u8>> {
         let added = next.filter(|seal| seal.is_finished).map(|seal| &seal.hosts[..]).unwrap_or_default();
         let mut hosts = self.barred.clone();
-        hosts.retain(|host| !added.contains(host) && barred(cx.node).any(|name| **name == **host));
+        hosts.retain(|host| !added.contains(host) && cx.node.barred().any(|name| **name == **host));
         hosts.extend_from_slice(added);
         hosts.split_off(hosts.len().saturating_sub(EXPELLED_HOSTS))
     }

@@ -9,11 +9,10 @@ use crate::model::expulsion::{Progress, Seal};
 use crate::model::problem::listed;
 use crate::text::escape;
 use villein_core::crypto::{Key, Keyring};
-use villein_core::internal::key_fingerprint;
 use villein_core::limits::KEYS;
 use villein_core::text::Text;
 use villein_rpc::expel::Expel;
-use villein_sorted::internal::StableSort;
+use villein_sorted::StableSort;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -59,7 +58,7 @@ impl Step {
             _ => return Err(format!("this host {own}")),
         };
         let open = stored.filter(|seal| !seal.is_finished);
-        let new_key = keyring.keys().iter().find(|key| Some(key_fingerprint(key)) == own.new_key);
+        let new_key = keyring.keys().iter().find(|key| Some(key.fingerprint()) == own.new_key);
         let others = || keyring.keys().iter().filter(|key| Some(*key) != new_key).cloned();
         match (self, open, new_key) {
             (Step::List, ..) | (Step::Cancel, None, _) => Ok(Vec::new()),
@@ -76,7 +75,7 @@ impl Step {
             (Step::Install(key), Some(seal), _) => {
                 // A thief may have filled the keyring.
                 let kept = keyring.keys().iter().take(KEYS - 1).cloned();
-                let seal = Seal { new_key: Some(key_fingerprint(key)), ..seal.clone() };
+                let seal = Seal { new_key: Some(key.fingerprint()), ..seal.clone() };
                 Ok(vec![Write::Seal(Some(seal)), keys(keyring.primary(), kept.chain([(**key).clone()]))])
             }
             (Step::Cancel, ..) if own.uses_new_key() => {
@@ -146,7 +145,7 @@ impl Step {
 /// How far this host is.
 pub(super) fn progress(seal: Option<&Seal>, cx: &Cx<'_>) -> Progress {
     let fingerprints: Vec<u64> =
-        cx.node.keyring().into_iter().flat_map(Keyring::keys).map(key_fingerprint).collect();
+        cx.node.keyring().into_iter().flat_map(Keyring::keys).map(Key::fingerprint).collect();
     Progress {
         obstacle: obstacle(cx).map(str::to_owned),
         expelled: seal.and_then(Seal::expelled),

@@ -13,10 +13,10 @@ use crate::model::service::{Health, Instance, Provider, SERVICES};
 use crate::model::tags::is_reserved;
 use std::net::IpAddr;
 use std::sync::Arc;
-use villein_core::internal::catalog::Definition;
+use villein_core::catalog::Definition;
 use villein_core::member::{Status, Tags};
 use villein_core::text::Text;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Tag with the port of the service that a member offers.
 const PORT: &str = "port";

@@ -22,7 +22,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// Label below which services have their names, as if it were a tag.
 const SERVICE: &[u8] = b"service";

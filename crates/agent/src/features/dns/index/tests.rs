@@ -6,7 +6,7 @@ use crate::features::dns::rotation::Turn;
 use crate::model::service::Provider;
 use crate::model::service::endpoint::tests::endpoint;
 use crate::model::tags::UNAVAILABLE_TAG;
-use villein_core::internal::catalog::{List, Lists};
+use villein_core::catalog::{List, Lists};
 use villein_core::member::{Member, Status, Versions, WireAddr};
 use villein_core::rng::Rng;
 

@@ -7,7 +7,7 @@ use crate::cx::Cx;
 use crate::features::duties::Duties;
 use crate::features::duties::guard::protocol::EndedTerm;
 use crate::model::leaders::Move;
-use villein_core::internal::election::Role;
+use villein_core::election::Role;
 use villein_core::text::Text;
 
 impl Duties {

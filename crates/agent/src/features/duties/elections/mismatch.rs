@@ -13,7 +13,7 @@ use crate::model::presence::Presence;
 use villein_core::command::Command;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 impl Elections {
     /// Says which duties this host offers with a quorum, to the hosts that offer them without one.

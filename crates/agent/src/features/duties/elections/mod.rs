@@ -21,10 +21,8 @@ use crate::model::problem::listed;
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Command;
+use villein_core::election::{Action, Advert, Bid, Cause, Election, Input, Lease, LeaseNumber, Role};
 use villein_core::gotext::duration;
-use villein_core::internal::election::{
-    Action, Advert, Bid, Cause, Election, Input, Lease, LeaseNumber, Role,
-};
 use villein_core::lease::{Event, Want, WantId, Why};
 use villein_core::limits::LEASE_ENDS_IN;
 use villein_core::member::Status;
@@ -34,7 +32,7 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::request::Resume;
 use villein_rpc::response::{Held, LeaseRecord};
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug)]
 pub(super) struct Elections {

@@ -11,12 +11,12 @@ use crate::limits::{ELECTION_HOSTS, OFFER_REASON, OVERLAP_REPORTED};
 use crate::model::elections::ElectionView;
 use crate::model::peer::{Offer, trailer};
 use std::cmp::Reverse;
-use villein_core::internal::election::Role;
+use villein_core::election::Role;
 use villein_core::limits::LEASES_WANTED;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_rpc::response::{Duty, Holder};
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// What this host knows before the others have answered.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use super::state::GuardState;
 use super::{Nanos, SECOND};
 use crate::model::floating::{KernelEvent, KernelRequest};
 use std::net::IpAddr;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Time between two probes, and the time that each has for its answer.
 const INTERVAL: Nanos = 2 * SECOND;

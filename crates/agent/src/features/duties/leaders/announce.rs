@@ -8,10 +8,10 @@ use crate::limits::{LEADER_ANNOUNCEMENTS, SPREAD_AT_ONCE, SPREAD_PAUSE};
 use crate::model::leaders::{Table, Term, TermId};
 use crate::model::peer::PeerMessage;
 use std::net::SocketAddr;
-use villein_core::internal::MemberHead;
 use villein_core::limits::LEASE_PACKET;
+use villein_core::member::MemberHead;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Announcer {

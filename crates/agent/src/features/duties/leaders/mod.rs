@@ -27,12 +27,11 @@ use crate::model::peer::PeerMessage;
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::command::Command;
-use villein_core::internal::{MemberHead, earliest};
-use villein_core::member::Status;
+use villein_core::member::{MemberHead, Status};
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_sorted::internal::SortedMap;
+use villein_core::time::{Instant, earliest};
+use villein_sorted::SortedMap;
 
 #[derive(Debug)]
 pub(super) struct Replica {

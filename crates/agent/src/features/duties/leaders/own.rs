@@ -8,7 +8,7 @@ use crate::features::duties::{Client, Duties};
 use crate::model::leaders::{End, Reason, Term, TermId};
 use crate::model::out_of_service::OutOfService;
 use crate::model::presence::Presence;
-use villein_core::internal::election::LeaseNumber;
+use villein_core::election::LeaseNumber;
 use villein_core::lease::{Event, WantId};
 
 /// What the agent knows about the guard of a duty that asks for its lease.

@@ -8,7 +8,7 @@ use crate::cx::ids::FanOutOwner;
 use crate::limits::{LEADER_COMPARISON, LEADER_EXCHANGE_PAUSE, LEADER_LINGER, LEADER_PARTNERS};
 use crate::model::leaders::Table;
 use crate::model::peer::PeerMessage;
-use villein_core::internal::MemberHead;
+use villein_core::member::MemberHead;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::Instant;

@@ -17,11 +17,10 @@ use crate::cx::effect::ReplyTo;
 use crate::limits::{LEASES_LISTED, OFFER_REASON, OFFERS_AT_ONCE, PROBLEM_NAMES};
 use crate::model::peer::{Offer, PeerMessage};
 use villein_core::command::Command;
-use villein_core::internal::MemberHead;
 use villein_core::limits::LEASE_NAME;
-use villein_core::member::Status;
+use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 /// Offers of this host, and those that it knows of.
 #[derive(Debug, Default)]

@@ -12,12 +12,11 @@ use crate::limits::{
 use crate::model::marker::Marker;
 use crate::model::peer::Offer;
 use std::net::IpAddr;
-use villein_core::internal::catalog::{List, Lists, Size};
-use villein_core::internal::{MemberHead, earliest, membership};
-use villein_core::member::Status;
+use villein_core::catalog::{List, Lists, Size};
+use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_core::time::{Instant, earliest};
+use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct OfferTable {
@@ -156,7 +155,7 @@ impl OfferTable {
     /// Deletes each message when it expires, so that a later failure of its sender cannot revive it.
     pub(crate) fn on_tick(&mut self, cx: &Cx<'_>) {
         let now = cx.clock.now;
-        let may_have_returned = self.retained_for.is_some_and(|members| members != membership(cx.node));
+        let may_have_returned = self.retained_for.is_some_and(|members| members != cx.node.membership());
         if !may_have_returned && self.expire_at.is_none_or(|at| now < at) {
             return;
         }
@@ -175,7 +174,7 @@ impl OfferTable {
             ends.extend(hosts.objections.values().map(|validity| validity.until));
         });
 
-        self.retained_for = ends.iter().any(|end| *end <= now).then(|| membership(cx.node));
+        self.retained_for = ends.iter().any(|end| *end <= now).then(|| cx.node.membership());
         self.expire_at = ends.into_iter().filter(|end| *end > now).min();
     }
 

@@ -8,9 +8,8 @@
 
 use crate::cx::Cx;
 use std::borrow::Cow;
-use villein_core::internal::MemberHead;
 use villein_core::lease::{Message, Request};
-use villein_core::member::{PeerKind, Versions};
+use villein_core::member::{MemberHead, PeerKind, Versions};
 
 /// Whether a member with these versions is sent this host's voter list.
 pub(super) fn hears_announcements(versions: Versions) -> bool {

@@ -36,7 +36,7 @@ impl Pair {
 
         let mut pair = Pair {
             duties: Duties::new([1; 32]),
-            test: TestCx::of(settings),
+            test: TestCx::new(settings),
             old: Leases::new(terms, [2; 32], Past::default(), Instant::ORIGIN),
             old_until: Instant::ORIGIN,
         };

@@ -15,7 +15,7 @@ use crate::render::Form;
 use crate::render::extras::{Extras, reads_values};
 use crate::render::selector::Chosen;
 use crate::render::template::Template;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// What a render yields.
 #[derive(Debug)]

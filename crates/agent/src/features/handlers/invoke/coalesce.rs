@@ -6,7 +6,7 @@
 
 use crate::features::handlers::script::Job;
 use villein_core::member::MemberEventKind as Kind;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Order of the combined events.
 pub(super) const ORDER: [Kind; 5] = [Kind::Leave, Kind::Failed, Kind::Reap, Kind::Join, Kind::Update];

@@ -35,7 +35,7 @@ use crate::model::contact::Contact;
 use crate::model::service::{Health, Instance, changes};
 use villein_core::member::Event;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// All handlers with their waiting events and running scripts.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use crate::limits::{EVENTS_FILE_BYTES, EVENTS_FILE_DEAD, EVENTS_FILE_RETRY};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::internal::SortedSet;
+use villein_sorted::SortedSet;
 
 /// Writer of the events file.
 #[derive(Debug)]

@@ -18,7 +18,7 @@ use crate::model::service::Health;
 use crate::text::escape;
 use std::sync::Arc;
 use villein_core::note::Level;
-use villein_sorted::internal::{SortedMap, StableSort};
+use villein_sorted::{SortedMap, StableSort};
 
 impl Handlers {
     /// Takes over what the events file says, and keeps events from now on. Scripts that still run are waited for. Then

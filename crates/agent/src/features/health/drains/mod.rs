@@ -15,7 +15,7 @@ use crate::limits::{ABSENT_DRAIN, ABSENT_DRAINS};
 use crate::model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK, Removal};
 use crate::model::service::ServiceName;
 use villein_core::time::Duration;
-use villein_sorted::internal::{SortedMap, SortedSet, StableSort};
+use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// Precedes the name of a service in the snapshot if its drain outlasts its instances.
 const LASTING: char = '*';

@@ -9,7 +9,7 @@ use super::Drains;
 use crate::config::entry::service::ServiceRule;
 use crate::features::health::saved::{Origin, SavedDrain};
 use crate::model::drain::DrainKind;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 impl Drains {
     /// Keeps each drain with its instance, although a registration elsewhere has the ID under which it is stored.

@@ -8,7 +8,7 @@ use crate::text::escape;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// The events that can change an instance. The `exec` events of each `HEALTHCHECK` are not among them.
 const EVENTS: [&str; 10] =

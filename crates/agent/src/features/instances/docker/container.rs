@@ -24,7 +24,7 @@ use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::time::Instant;
 use villein_rpc::instances::Register;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 const SIGKILL: u8 = 9;
 const SIGTERM: u8 = 15;

@@ -19,7 +19,7 @@ use crate::model::drain::{Removal, fingerprint};
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// What is known of one daemon, and the conversation with it.
 #[derive(Debug, Default)]

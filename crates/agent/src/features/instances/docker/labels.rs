@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 use villein_core::gotext::quote;
 use villein_core::member::Tags;
 use villein_rpc::instances::Register;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 const SERVICE: &str = "villein.service";
 const SERVICES: &str = "villein.services.";

@@ -8,7 +8,7 @@ mod container;
 mod engine;
 mod labels;
 mod ports;
-pub(crate) mod preview;
+pub mod preview;
 mod service_tags;
 mod traefik;
 
@@ -29,7 +29,7 @@ use crate::model::drain::{Removal, fingerprint};
 use crate::model::service::Instance;
 use std::net::IpAddr;
 use villein_core::time::Instant;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 /// The labels of images, by their IDs. Docker may drop an image that a running container still uses.
 pub(super) type SavedImages = SortedMap<String, Config>;

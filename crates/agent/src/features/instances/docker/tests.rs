@@ -2,15 +2,14 @@
 
 use crate::config::entry::check::Method;
 use crate::config::entry::service::Source;
-use crate::cx::effect::Effect;
-use crate::cx::effect::ListPart;
+use crate::cx::effect::{Effect, ListPart};
 use crate::features::instances::Input;
 use crate::features::instances::tests::Host;
 use crate::io::Action;
 use crate::limits::DOCKER_LISTING;
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 const ON: &str = r#"{"docker": true}"#;
 

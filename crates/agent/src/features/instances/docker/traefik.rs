@@ -9,7 +9,7 @@ use crate::model::traefik::{DOCKER, ENABLE, Key};
 use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_rpc::instances::Register;
-use villein_sorted::internal::{SortedMap, SortedSet};
+use villein_sorted::{SortedMap, SortedSet};
 
 const PORT: &str = "loadbalancer.server.port";
 

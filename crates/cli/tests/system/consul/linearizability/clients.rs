@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
 use std::time::Duration;
-use villein_sim::internal::store::{Cell, History, Step};
+use villein_sim::store::history::{Cell, History, Step};
 
 /// The results of one host's clients, for the calls that began in one phase.
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,7 +4,7 @@ use super::cluster::{Cluster, HOSTS, LB, script};
 use crate::harness::sorted;
 use crate::packaging::tutorial_reader::installation;
 use serde_json::Value;
-use villein_agent::internal::model::drain::FINAL_PAUSE;
+use villein_agent::model::drain::FINAL_PAUSE;
 
 pub(super) const WEB: [&str; 2] = ["web1", "web2"];
 

@@ -11,7 +11,7 @@ use self::placement::{Placement, floating};
 use super::{MILLISECOND, Nanos, SECOND};
 use crate::model::floating::{AddressGroup, KernelAddress, KernelEvent, KernelRequest, NetworkState, Route};
 use std::net::IpAddr;
-use villein_sorted::internal::SortedMap;
+use villein_sorted::SortedMap;
 
 /// Shortest time between two attempts at the same change.
 const RETRY_INTERVAL: Nanos = 100 * MILLISECOND;
