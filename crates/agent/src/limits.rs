@@ -510,9 +510,6 @@ pub const DNS_WINDOW_BYTES: usize = 64 << 10;
 /// records are bounded only by the size of a message, because load balancers use all of them.
 pub const DNS_RECORDS: usize = 512;
 
-/// Longest time for which DNS answers lagged behind a change before release 0.7. They no longer lag.
-pub const DNS_INDEX_PAUSE: Duration = Duration::from_millis(100);
-
 /// Time after which the members are sorted by distance again, although none has changed. Estimates of round trips move
 /// slowly.
 pub const DNS_INDEX_AGE: Duration = Duration::from_secs(10);

@@ -46,7 +46,7 @@ impl Role {
 }
 
 impl Peer {
-    /// The members of a node that may own a list, sorted by name. Agents of Serf and of releases before 0.4 have none.
+    /// The members of a node that may own a list, sorted by name. Only agents of a supported release have one.
     pub fn all(node: &Node) -> Vec<Peer> {
         node.serf.identities().filter_map(|(identity, status)| Peer::new(node, identity, status)).collect()
     }

@@ -16,7 +16,6 @@ use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
 use std::net::IpAddr;
 use villein_agent::api::consul::CONSUL_CONN;
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Input, Socket};
-use villein_agent::limits::DNS_INDEX_PAUSE;
 use villein_core::time::{Duration, Instant};
 use villein_sorted::SortedSet;
 
@@ -25,6 +24,9 @@ pub(super) const SINGLE_REQUEST: u64 = 1 << 40;
 
 /// Longest time between two DNS queries.
 const POLL: Duration = Duration::from_secs(2);
+
+/// Time after a change at which DNS is asked once more.
+const RECHECK: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::agents) enum Consumer {
@@ -132,7 +134,7 @@ impl SiteWorld<'_> {
                 self.look_up(id, &format!("{}.duty", super::machine::DUTY));
         }
         let answers = &mut self.hosts[id.index()].answers;
-        (answers.version, answers.next_query) = (version, now + if is_due { DNS_INDEX_PAUSE } else { POLL });
+        (answers.version, answers.next_query) = (version, now + if is_due { RECHECK } else { POLL });
         if !is_due && dns == answers.dns {
             return;
         }
