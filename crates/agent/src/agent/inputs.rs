@@ -40,7 +40,7 @@ impl Agent {
             Input::File { id, result } => self.on_file(id, result, out),
             Input::ProcessEnv(environment) => self.on_process_env(environment, out),
             Input::ConfigWarnings(lines) => {
-                with_cx!(self, out, |cx| self.ops.doctor.settings.take(lines, cx))
+                with_cx!(self, out, |cx| self.ops.doctor.settings.take(lines, cx));
             }
             Input::Boottime { ahead } => {
                 self.settings.uptime_ahead = Some(ahead);

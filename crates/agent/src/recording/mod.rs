@@ -2,7 +2,7 @@
 //!
 //! Decides the format; the host decides about the file and its limits. A recording begins with [`MAGIC`], followed by
 //! frames. A frame is the length and the CRC-32 of its content, four bytes each, little endian, and then the content in
-//! MessagePack. The first frame is the [`Header`], and every other has an input with the digest of all actions before it.
+//! `MessagePack`. The first frame is the [`Header`], and every other has an input with the digest of all actions before it.
 //! The input is written before it is handled, so that the input that ends a process is in the recording.
 //!
 //! Fields and variants are stored by name, so the recorded types can be reordered and can grow. `format_1` reads the

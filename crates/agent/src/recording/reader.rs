@@ -109,7 +109,7 @@ fn format_of(bytes: &[u8]) -> Result<(Format, usize), String> {
     })
 }
 
-/// Decodes a frame of the current format. MessagePack stores `Some(input)` like the input itself.
+/// Decodes a frame of the current format. `MessagePack` stores `Some(input)` like the input itself.
 fn frame(content: &[u8]) -> Option<Frame<Option<Input<'_>>>> {
     rmp_serde::from_slice(content).ok()
 }

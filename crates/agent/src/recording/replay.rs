@@ -25,7 +25,7 @@ pub enum Stop<'a> {
     /// The recording has no further input.
     Ended(Ending),
     /// The agent has answered this input differently than the recorded agent did. [`Replay::outbox`] has its actions.
-    Diverged(Entry<'a>),
+    Diverged(Box<Entry<'a>>),
 }
 
 impl<'a> Replay<'a> {
@@ -52,7 +52,7 @@ impl<'a> Replay<'a> {
             Err((digest, _)) => *digest,
         };
         if recorded.is_some_and(|digest| digest != self.digest.value()) {
-            self.next = Err(Stop::Diverged(entry));
+            self.next = Err(Stop::Diverged(entry.into()));
             return self.next.clone();
         }
 

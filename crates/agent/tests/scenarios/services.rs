@@ -276,7 +276,7 @@ fn a_reload_takes_no_service_out_before_its_check_has_failed() {
 fn services_that_fill_the_tags_leave_room_for_a_drain() {
     let mut config = server(1);
     config.add_entries(File {
-        services: Vec::from_iter((0..60).map(|number| service(&format!("s{number}"), 5432, ""))),
+        services: (0..60).map(|number| service(&format!("s{number}"), 5432, "")).collect(),
         ..File::default()
     });
     let mut cluster = Cluster::default();

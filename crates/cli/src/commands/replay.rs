@@ -135,7 +135,7 @@ fn print_log<'a>(
     loop {
         let entry = match replay.step() {
             Ok(entry) => entry,
-            Err(Stop::Diverged(entry)) => return Ok(Some(entry)),
+            Err(Stop::Diverged(entry)) => return Ok(Some(*entry)),
             Err(Stop::Ended(_)) => break,
         };
         number.store(entry.number, Ordering::Relaxed);

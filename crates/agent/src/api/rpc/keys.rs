@@ -48,7 +48,7 @@ impl Session {
 
     fn refuse_keys(&mut self, seq: u64, kind: RequestKind, why: &str, cx: &mut Cx<'_>) -> Outcome {
         let body = body_without_answers(kind);
-        self.respond(&ResponseHeader::error(seq, why), body.map(Into::into).as_ref(), cx);
+        self.respond(&ResponseHeader::error(seq, why), body.as_ref(), cx);
         Outcome::Answered
     }
 }

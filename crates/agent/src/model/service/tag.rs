@@ -136,7 +136,7 @@ mod tests {
     fn escaped_bytes_are_pinned() {
         let tag = "+web:1:k:aZ9._-/@+%00%20%25%2A%2C%3A%3B%3D%7E%7F%C3%FF";
         let services = read(tag.as_bytes());
-        let values: Vec<&[u8]> = services[0].tags.iter().map(|(_, value)| value.as_bytes()).collect();
+        let values: Vec<&[u8]> = services[0].tags.values().map(Text::as_bytes).collect();
         assert_eq!(values, [b"aZ9._-/@+\0 %*,:;=~\x7f\xc3\xff"]);
         assert_eq!(write(&services), tag);
     }

@@ -85,7 +85,7 @@ fn with_files(hosts: &'static [usize]) -> Cluster {
         config.add_entries(File {
             files: Vec::from_iter(hosts.contains(&at).then(|| file.clone())),
             ..File::default()
-        })
+        });
     });
     after(cluster, 150, |cluster| {
         cluster.env.failing.insert("reload".to_owned());
@@ -105,8 +105,10 @@ pub(crate) fn with_check() -> Cluster {
         ..RawCheck::default()
     };
     let cluster = cluster(|at, config| {
-        config
-            .add_entries(File { checks: Vec::from_iter((at == 1).then(|| check.clone())), ..File::default() })
+        config.add_entries(File {
+            checks: Vec::from_iter((at == 1).then(|| check.clone())),
+            ..File::default()
+        });
     });
     after(cluster, 135, |cluster| cluster.env.failing.extend(["df".to_owned()]))
 }

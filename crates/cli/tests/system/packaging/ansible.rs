@@ -11,7 +11,7 @@ const TASKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dist/examples/ansib
 /// Runs the role's check with this output of `villein version`.
 fn check_release(ansible: &str, output: &str) -> Printed {
     let home = TempDir::new("ansible-release");
-    let variables = json!({"villein_version": {"stdout_lines": Vec::from_iter(output.lines())}});
+    let variables = json!({"villein_version": {"stdout_lines": output.lines().collect::<Vec<_>>()}});
     let mut command = Command::new(ansible);
     command.args([
         "localhost",

@@ -7,7 +7,7 @@ use std::process::Command;
 use villein_agent::recording::{Ending, Entry, Header, Reader, Scribe};
 
 /// Each release, with the path of its recording and the number of inputs.
-const RECORDINGS: [(&str, &str, u64); 8] = [
+const RECORDINGS: [(&str, &str, u64); 9] = [
     ("0.1.0", "recording", 199),
     ("0.2.0", "0.2.0/recording", 266),
     ("0.3.0", "0.3.0/recording", 326),
@@ -16,6 +16,7 @@ const RECORDINGS: [(&str, &str, u64); 8] = [
     ("0.6.0", "0.6.0/rel1/recording", 1876),
     ("0.7.0", "0.7.0/rel1/recording", 4042),
     ("0.8.0", "0.8.0/rel1/recording", 6667),
+    ("0.9.0", "0.9.0/rel1/recording", 7478),
 ];
 
 fn path_of(recording: &str) -> PathBuf {
