@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::time::SystemTime;
 
 /// The number of names that may have a banned word. Lower it when names are fixed, and never raise it.
-const LIMIT: usize = 60;
+const LIMIT: usize = 57;
 
 /// How many names a failure lists.
 const LISTED: usize = 20;

@@ -1,7 +1,7 @@
 //! The table of settings: one row for each key.
 //!
 //! A row has the key, its flag, its kind (type and merge rule), its default as text, whether a reload applies it, what it
-//! [needs](super::lint::needs) to have an effect, the function that checks it, and its help. Decoding, merging,
+//! [needs] to have an effect, the function that checks it, and its help. Decoding, merging,
 //! recordings, warnings, the flags of `agent`, completions and the configuration page are all derived from the rows.
 //! Each list of objects, such as `files`, has rows of its own.
 //!

@@ -161,7 +161,7 @@ fn start_with<L>(
         .map(|text| (Level::Warn, text));
     let recording = recording(file)?;
     let recorded = recording.as_ref().map(|(_, line)| (Level::Info, line.clone()));
-    let found = HostFacts {
+    let facts = HostFacts {
         host_name,
         tags: node.tags,
         keyring,
@@ -178,11 +178,10 @@ fn start_with<L>(
         service_manager: sinks.service_manager.as_ref().map(ServiceManager::wishes),
         start_lines: lines.into_iter().chain(answers).chain(recorded).chain(warnings).collect(),
     };
-    let machine_id = Some(machine::fingerprint());
-    let recording =
-        recording.map(|(file, _)| (file, RecordedConfig::new(&sources, found.clone(), machine_id)));
+    let machine = Some(machine::fingerprint());
+    let recording = recording.map(|(file, _)| (file, RecordedConfig::new(&sources, facts.clone(), machine)));
     let kept = boot::Kept { known, snapshot, events, sinks, recording };
-    let setup = Setup::new(sources, found, machine_id).map_err(creating)?;
+    let setup = Setup::new(sources, facts, machine).map_err(creating)?;
     let (port, (sockets, extra)) = (opened.gossip.port, opened.sockets());
     let failed = |error: io::Error| format!("{FAILED}: {}", os_words(&error));
     let mut boot = Boot::restored(setup, sockets, (kept, restored), stdout).map_err(failed)?;

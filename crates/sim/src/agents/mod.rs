@@ -108,7 +108,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The flag that decides what [`run`] does, and the further options that it uses then.
+    /// The flag that decides what [`run()`] does, and the further options that it uses then.
     pub fn mode(&self) -> (&'static str, &'static [&'static str]) {
         if self.rollout.is_some() {
             ("rollout", &["seed", "servers", "trace"])
