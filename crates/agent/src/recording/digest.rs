@@ -29,7 +29,7 @@ impl Digest {
         for action in outbox.actions() {
             self.action.clear();
             append(&action, &mut self.action);
-            if matches!(self.format, Format::One | Format::Two) {
+            if self.format == Format::One {
                 format_1::renumber_action(&mut self.action);
             }
             hasher.update(&self.action);

@@ -203,9 +203,6 @@ const STORED: [&str; 2] = ["recording", "recording-2"];
 fn stored_recordings_of_each_format_are_read_whole() {
     for name in STORED {
         let path = format!("{}/tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
-        if !std::path::Path::new(&path).exists() {
-            std::fs::write(&path, record(Duration::from_secs(10)).0).expect("ok");
-        } // ONCE
         let recording = std::fs::read(path).expect("it is checked in");
         let (header, mut reader) = Reader::open(&recording).expect(name);
         assert_eq!(header.config.setup().expect(name).settings.node.name[..], *b"alpha");
