@@ -156,8 +156,9 @@ fn check_together(sources: &mut Vec<Source>, is_here: bool) {
     }
     // A setting that seems to be missing may be in a part that could not be decoded.
     if !sources.iter().all(|source| source.is_complete) {
+        let is_about_default = |found: &Diagnostic| origins.place(found.clone().into()).0.is_none();
         all.retain(|found| {
-            found.severity != Severity::Fatal || found.key != "mdns.interface" && !found.key.is_empty()
+            found.severity != Severity::Fatal || found.key != "mdns.interface" && !is_about_default(found)
         });
     }
     all.stable_sort_by_key(|found| found.severity);

@@ -87,3 +87,17 @@ fn configuration_without_mark_on_reload_leaves_the_files() {
     agent.signal("HUP");
     wait_for_contents(&agent, &dir, "second lb\n");
 }
+
+/// The default of `bind` fails on a host without a private address, but this file sets it.
+#[test]
+fn configuration_without_mark_is_the_only_error_of_validate() {
+    let dir = TempDir::new("unmarked-validate");
+    write_utf16(&dir, "agent.json", r#"{"bind": "127.0.0.1"}"#);
+
+    let validate = run(Command::new(Program::Villein.path()).arg("validate").arg(dir.path("agent.json")));
+    assert_eq!(
+        (validate.stdout.lines().count(), refusals(&validate.stdout, "agent.json")),
+        (1, 1),
+        "{validate:?}"
+    );
+}
