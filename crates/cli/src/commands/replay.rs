@@ -226,18 +226,27 @@ fn extract(mut reader: Reader<'_>, folder: &Path, out: &mut impl Write) -> Outco
     // Packets of a cluster without a key hold payloads, and the recording itself is for its owner too.
     let dir = Dir::create_all(folder, 0o700).map_err(|error| failed(folder, error))?;
     let mut written = 0;
-    while let Ok(entry) = reader.entry() {
+    let ending = loop {
+        let entry = match reader.entry() {
+            Ok(entry) => entry,
+            Err((_, ending)) => break ending,
+        };
         if let Input::Datagram { socket: Socket::Gossip, bytes, .. } = entry.input {
             let name = format!("{:08}", entry.number);
             let saved = dir.entry(&name).recreate(0o600).and_then(|mut file| file.write_all(bytes));
             saved.map_err(|error| failed(&folder.join(name), error))?;
             written += 1;
         }
-    }
+    };
+
     writeln!(out, "Wrote {written} packets to {}, named by input number.", folder.display())?;
     writeln!(
         out,
         "They contain names, addresses, tags and payloads as sent: encrypted only if the traffic was."
     )?;
+    if matches!(ending, Ending::Damaged(..)) {
+        writeln!(out, "==> The rest was not extracted, because the recording is {}.", describe(&ending))?;
+        return Err(Failure::AlreadyReported);
+    }
     Ok(())
 }

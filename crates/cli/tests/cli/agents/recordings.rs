@@ -82,6 +82,13 @@ fn assert_damage_is_the_last_word(recording: &Path, copy: &Path) {
     let damaged = replays.find(|one| one.status == Some(1)).expect("a checksum notices");
     let last_line = damaged.stdout.lines().last().unwrap_or_default();
     assert!(last_line.contains("was not replayed, because the recording is damaged at byte"), "{damaged:?}");
+
+    let extracted = replay(&[&format!("-extract={}", copy.with_extension("packets").display())], copy);
+    assert_eq!(extracted.status, Some(1), "{extracted:?}");
+    assert!(
+        extracted.stdout.contains("was not extracted, because the recording is damaged"),
+        "{extracted:?}"
+    );
 }
 
 fn replay_reads_the_recording_of_a_killed_agent(runtime: Runtime) {
