@@ -79,7 +79,7 @@ remedies! {
     write_failure(path) = "on that host, check free disk space with 'df -h', and file permissions with 'namei -l {path}'";
     hung_disk() = "on that host, look for a failing or overloaded disk with 'journalctl -k' and 'vmstat 1'";
     clock() = "synchronise the clocks with NTP: 'timedatectl set-ntp true' turns it on, and 'timedatectl' shows the status";
-    old_release() = "upgrade those hosts to this release of Villein; 'villein version' shows the installed one";
+    old_release() = "upgrade those hosts to Villein 0.9, and then to this release; 'villein version' shows the installed one";
 
     // Configuration
     rejected_config() = "on that host, correct the error that 'villein validate /etc/villein' shows, and run 'villein reload'";

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 /// Why a text with NUL bytes is refused, with the remedy. It follows the name of the file.
 pub const HAS_NUL_BYTES: &str = "contains NUL bytes, so it is damaged or is UTF-16 without a byte-order mark: \
-    restore it, or convert it with 'iconv -f UTF-16LE -t UTF-8' (or -f UTF-16BE)";
+    restore it, or convert it with 'iconv -f UTF-16LE -t UTF-8', and with -f UTF-16BE if that result is unreadable";
 
 /// Converts a text to UTF-8 without a byte-order mark.
 ///
