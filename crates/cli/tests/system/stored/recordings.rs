@@ -4,7 +4,10 @@ use crate::support::{Program, run};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use villein_agent::io::Outbox;
 use villein_agent::recording::{Ending, Entry, Header, Reader, Scribe};
+use villein_agent::{Agent, Heard};
+use villein_core::snapshot::Snapshot;
 
 /// Each release, with the path of its recording and the number of inputs.
 const RECORDINGS: [(&str, &str, u64); 9] = [
@@ -33,6 +36,29 @@ fn contents(bytes: &[u8]) -> (Header<'_>, Vec<Entry<'_>>, Ending) {
             Err((_, ending)) => return (header, entries, ending),
         }
     }
+}
+
+/// The banner and the log of an agent that gets every input of a recording, even after it has diverged.
+///
+/// That is no faithful replay, but its lines show that the converted settings, packets and requests still mean the same.
+pub(super) fn log_with_all_inputs(recording: impl AsRef<Path>) -> String {
+    let stored = fs::read(recording).expect("it is checked in");
+    let (header, entries, _) = contents(&stored);
+    let setup = header.config.setup().expect("the settings are known");
+    let snapshot = Snapshot::parse(header.snapshot, setup.settings.node.rejoin_after_leave);
+    let mut agent = Agent::new(setup, header.seed, snapshot, header.clock.now);
+
+    let mut lines = vec![agent.banner()];
+    agent.listen(true);
+    for entry in entries {
+        agent.handle(entry.clock, entry.input, &mut Outbox::new());
+        for heard in agent.heard() {
+            if let Heard::Line(_, line) | Heard::Note(line) = heard {
+                lines.push(line);
+            }
+        }
+    }
+    lines.join("\n")
 }
 
 #[test]

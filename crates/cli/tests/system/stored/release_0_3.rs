@@ -83,17 +83,15 @@ fn snapshot_parses_completely() {
 }
 
 #[test]
-fn recording_replays_to_the_end() {
-    let mut command = Command::new(Program::Villein.path());
-    let replayed = run(command.args(["replay", "-notes", &format!("{STORED}/recording")])).stdout;
+fn recording_has_its_inputs() {
+    let log = super::recordings::log_with_all_inputs(format!("{STORED}/recording"));
     for part in [
         "Node name: 'rel1'",
         "EventMemberJoin: rel3 127.49.0.3",
         "EventMemberFailed: rel3 127.49.0.3",
         "user-event: deploy",
-        "==> Replayed 326 inputs",
     ] {
-        assert!(replayed.contains(part), "{part:?} is missing in {replayed}");
+        assert!(log.contains(part), "{part:?} is missing in {log}");
     }
-    assert!(!replayed.contains("[ERR]"), "{replayed}");
+    assert!(!log.contains("[ERR]"), "{log}");
 }

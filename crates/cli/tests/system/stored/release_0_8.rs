@@ -17,7 +17,7 @@ shared_tests!(RELEASE);
 
 #[test]
 fn recording_has_its_inputs() {
-    FIXTURE.assert_replays(&[
+    FIXTURE.assert_recorded(&[
         "Node name: 'rel1'",
         "EventMemberJoin: rel3 ",
         "registration probe-b offers probe at 127.59.0.1:9115",

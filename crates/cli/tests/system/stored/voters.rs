@@ -22,12 +22,11 @@ impl Fixture {
         format!("{}/tests/released/{}/{file}", env!("CARGO_MANIFEST_DIR"), self.version)
     }
 
-    /// Asserts that the recording of `rel1` prints all of `parts`. The replay diverges early, so they show only that its inputs are read.
-    pub(super) fn assert_replays(&self, parts: &[&str]) {
-        let mut command = Command::new(Program::Villein.path());
-        let replayed = run(command.args(["replay", "-notes", &self.path("rel1/recording")])).stdout;
+    /// Asserts that the inputs in the recording of `rel1` make an agent log all of `parts`.
+    pub(super) fn assert_recorded(&self, parts: &[&str]) {
+        let log = super::recordings::log_with_all_inputs(self.path("rel1/recording"));
         for part in parts {
-            assert!(replayed.contains(part), "{part:?} is missing in {replayed}");
+            assert!(log.contains(part), "{part:?} is missing in {log}");
         }
     }
 }
