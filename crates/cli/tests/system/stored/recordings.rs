@@ -4,7 +4,7 @@ use crate::support::{Program, run};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use villein_agent::io::Outbox;
+use villein_agent::io::{Conn, ConnEvent, Input, Outbox};
 use villein_agent::recording::{Ending, Entry, Header, Reader, Scribe};
 use villein_agent::{Agent, Heard};
 use villein_core::snapshot::Snapshot;
@@ -41,6 +41,7 @@ fn contents(bytes: &[u8]) -> (Header<'_>, Vec<Entry<'_>>, Ending) {
 /// The banner and the log of an agent that gets every input of a recording, even after it has diverged.
 ///
 /// That is no faithful replay, but its lines show that the converted settings, packets and requests still mean the same.
+/// Every packet must be understood. Streams may fail, because a diverged agent numbers them differently.
 pub(super) fn log_with_all_inputs(recording: impl AsRef<Path>) -> String {
     let stored = fs::read(recording).expect("it is checked in");
     let (header, entries, _) = contents(&stored);
@@ -51,14 +52,29 @@ pub(super) fn log_with_all_inputs(recording: impl AsRef<Path>) -> String {
     let mut lines = vec![agent.banner()];
     agent.listen(true);
     for entry in entries {
+        let is_packet = matches!(entry.input, Input::Datagram { .. });
         agent.handle(entry.clock, entry.input, &mut Outbox::new());
         for heard in agent.heard() {
             if let Heard::Line(_, line) | Heard::Note(line) = heard {
+                // The time of a stream can run out during any input.
+                let is_refusal = is_packet && line.contains("[ERR]") && !line.contains("i/o timeout");
+                assert!(!is_refusal, "packet {} is refused: {line}", entry.number);
                 lines.push(line);
             }
         }
     }
     lines.join("\n")
+}
+
+/// Whether an RPC client has sent all these words in one piece.
+pub(super) fn has_request(recording: impl AsRef<Path>, words: &[&str]) -> bool {
+    let stored = fs::read(recording).expect("it is checked in");
+    contents(&stored).1.iter().any(|entry| match entry.input {
+        Input::Conn { conn: Conn::Rpc(_), event: ConnEvent::Data(bytes) } => {
+            words.iter().all(|word| String::from_utf8_lossy(bytes).contains(word))
+        }
+        _ => false,
+    })
 }
 
 #[test]

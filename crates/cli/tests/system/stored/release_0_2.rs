@@ -36,8 +36,8 @@ fn agent_resumes_from_stored_state() {
 
 #[test]
 fn recording_has_its_inputs() {
-    let log = super::recordings::log_with_all_inputs(format!("{STORED}/recording"));
-    for part in ["acquired queue (lease 1797935804000005)", "EventMemberFailed: rel3"] {
-        assert!(log.contains(part), "{part:?} is missing in {log}");
-    }
+    let recording = format!("{STORED}/recording");
+    let log = super::recordings::log_with_all_inputs(&recording);
+    assert!(log.contains("EventMemberFailed: rel3"), "{log}");
+    assert!(super::recordings::has_request(&recording, &["lock", "queue"]));
 }

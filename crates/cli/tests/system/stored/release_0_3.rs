@@ -93,5 +93,4 @@ fn recording_has_its_inputs() {
     ] {
         assert!(log.contains(part), "{part:?} is missing in {log}");
     }
-    assert!(!log.contains("[ERR]"), "{log}");
 }
