@@ -134,7 +134,8 @@ impl SiteWorld<'_> {
                 self.look_up(id, &format!("{}.duty", super::machine::DUTY));
         }
         let answers = &mut self.hosts[id.index()].answers;
-        (answers.version, answers.next_query) = (version, now + if is_due { RECHECK } else { POLL });
+        answers.version = version;
+        answers.next_query = now + if is_due { RECHECK } else { POLL };
         if !is_due && dns == answers.dns {
             return;
         }
