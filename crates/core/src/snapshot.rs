@@ -26,7 +26,6 @@ use crate::text::Text;
 use crate::wire::message::Offer;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_sorted::SortedMap;
 
 /// Contents of a snapshot file.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -219,7 +218,7 @@ struct Place {
 /// Knowledge from all records so far.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Known {
-    members: SortedMap<Text, Place>,
+    members: BTreeMap<Text, Place>,
     seeds: Vec<Text>,
     answered: Answers,
     pub(crate) owner: Option<Owner>,
@@ -228,7 +227,7 @@ pub(crate) struct Known {
     /// Fingerprint of the configured key from which the keyring was created, until this node meets a member.
     pub(crate) unshared_key: Option<u64>,
     /// See [`Snapshot::file_stamps`].
-    pub(crate) file_stamps: SortedMap<u64, Text>,
+    pub(crate) file_stamps: BTreeMap<u64, Text>,
     /// Why this node takes no work; empty if it does.
     pub(crate) drained: Text,
     /// Tags of this node that were set by command.
@@ -496,7 +495,7 @@ impl From<&Snapshot> for Known {
 struct Anomalies {
     notes: Vec<Note>,
     /// Number of notes of each kind.
-    counts: SortedMap<&'static str, usize>,
+    counts: BTreeMap<&'static str, usize>,
 }
 
 impl Anomalies {

@@ -5,16 +5,16 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::{fmt, fs};
-use villein_sorted::SortedMap;
 
 /// The inputs of one target, in the order of their bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Corpus {
     /// Each input with its name, if it has one.
-    inputs: SortedMap<Vec<u8>, Option<String>>,
+    inputs: BTreeMap<Vec<u8>, Option<String>>,
 }
 
 impl Corpus {

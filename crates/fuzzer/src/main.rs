@@ -4,12 +4,12 @@
 //! `target`, which gets its packed corpus and, if the simulator is needed anyway, the golden bytes, and is minimised afterwards. The canary comes first: if its
 //! fault is not found, the others would find none either. Invariant: only `--repack` changes a tracked file.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use villein_fuzzer::Corpus;
-use villein_sorted::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 /// Target that has a fault on purpose.
@@ -85,7 +85,7 @@ fn targets() -> Result<Vec<String>, String> {
     let dir = root().join("fuzz/targets");
     let files = fs::read_dir(&dir).map_err(|error| failure(&dir, &error))?;
     let names = files.filter_map(|file| Some(file.ok()?.path().file_stem()?.to_str()?.to_owned()));
-    Ok(names.filter(|name| name != CANARY).collect::<SortedSet<_>>().into_iter().collect())
+    Ok(names.filter(|name| name != CANARY).collect::<BTreeSet<_>>().into_iter().collect())
 }
 
 /// Whether a target is a function of the simulator. The others build with `villein-core` alone.

@@ -54,6 +54,7 @@ pub(crate) use self::returns::Returns;
 use crate::network::HostId;
 use crate::past::Past;
 use crate::world::{Sight, Watcher, World};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use villein_core::Node;
@@ -62,7 +63,6 @@ use villein_core::member::{Absence, Standing, State};
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Creates a checker for each rule.
 pub fn all() -> Vec<Box<dyn Checker>> {
@@ -306,7 +306,7 @@ impl Court {
     /// Follows [`World::acquaint`], with which a large world begins.
     pub(crate) fn on_acquainted(&mut self, world: &World) {
         // The views share their names, because there are millions of them.
-        let names: SortedMap<&[u8], &Text> =
+        let names: BTreeMap<&[u8], &Text> =
             world.hosts().map(|(_, host)| (host.name().as_bytes(), host.name())).collect();
         for (id, host) in world.hosts() {
             let view = |standing: Standing<'_>| View {
@@ -395,7 +395,7 @@ fn rearrange(
     changes: &mut Vec<Turn>,
 ) -> Vec<View> {
     // Most members keep their places, and only the others need an index.
-    let (mut kept, mut moved) = (Vec::with_capacity(before.len()), SortedMap::new());
+    let (mut kept, mut moved) = (Vec::with_capacity(before.len()), BTreeMap::new());
     let mut standings = node.standings();
     for (place, view) in before.into_iter().enumerate() {
         if standings.next().is_some_and(|standing| view.about.as_bytes() == standing.name) {
@@ -413,7 +413,7 @@ fn rearrange(
     });
     let after = after.collect();
 
-    let forgotten: SortedMap<usize, View> = moved.into_values().collect();
+    let forgotten: BTreeMap<usize, View> = moved.into_values().collect();
     changes.extend(forgotten.into_values().map(|view| (view.about, Some(view.opinion), None)));
     after
 }

@@ -320,7 +320,7 @@ mod tests {
             "--planted",
         ];
         let lines = all().map(|(name, _)| name.to_owned()).chain(modes.map(|mode| format!("agents {mode}")));
-        let options: villein_sorted::SortedSet<String> = all_options().into_iter().collect();
+        let options: std::collections::BTreeSet<String> = all_options().into_iter().collect();
         for line in lines {
             let plain = parsed(&line).expect("it needs no option");
             for option in &options {

@@ -4,10 +4,11 @@
 //! the bytes that were sent and the receiver at each end. The network decides when a piece arrives, and the world tells
 //! the hosts. The invariant: a connection exists as long as one end can still receive something.
 
+use std::collections::BTreeMap;
+
 use crate::network::HostId;
 use villein_core::io::StreamId;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 /// Identifier of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -118,8 +119,8 @@ impl End {
 /// All connections.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
-    table: SortedMap<ConnId, [End; 2]>,
-    by_stream: SortedMap<(HostId, StreamId), (ConnId, Side)>,
+    table: BTreeMap<ConnId, [End; 2]>,
+    by_stream: BTreeMap<(HostId, StreamId), (ConnId, Side)>,
     opened: u64,
 }
 

@@ -5,10 +5,10 @@
 //! leaving out one fault does not change the luck of other packets.
 
 use crate::seed::Seed;
+use std::collections::BTreeMap;
 use std::ops::AddAssign;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Number of a host in the world and in the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
@@ -233,8 +233,8 @@ pub struct Network {
     ports: Vec<Port>,
     weather: Weather,
     parts: u32,
-    cuts: SortedMap<(HostId, HostId), Instant>,
-    clogs: SortedMap<(HostId, HostId), Instant>,
+    cuts: BTreeMap<(HostId, HostId), Instant>,
+    clogs: BTreeMap<(HostId, HostId), Instant>,
     /// Time at which the last planned fault ends, apart from the weather.
     last_fault: Instant,
     strikes: Strikes,
@@ -259,8 +259,8 @@ impl Network {
             ports: Vec::new(),
             weather: Weather::CALM,
             parts: 0,
-            cuts: SortedMap::new(),
-            clogs: SortedMap::new(),
+            cuts: BTreeMap::new(),
+            clogs: BTreeMap::new(),
             last_fault: Instant::ORIGIN,
             strikes: Strikes::default(),
         }

@@ -22,11 +22,11 @@ use crate::world::Watcher;
 use clap::ValueEnum;
 use coverage::Coverage;
 use options::Options;
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use trace::Trace;
 use trial::Outcome;
-use villein_sorted::SortedSet;
 
 /// Purpose, in one line.
 pub const ABOUT: &str = "check the protocol's rules in clusters with injected faults";
@@ -78,7 +78,7 @@ pub fn run(seed: &Seed, arguments: &Campaign) -> Result<bool, String> {
 
 /// The same, with this number of nodes in each world instead of a random one.
 pub fn run_with_size(seed: &Seed, arguments: &Campaign, nodes: Option<usize>) -> bool {
-    let without: SortedSet<Fault> = arguments.without.iter().copied().collect();
+    let without: BTreeSet<Fault> = arguments.without.iter().copied().collect();
     let tally = Mutex::new(Tally::default());
     campaign::run(seed, arguments.seeds, arguments.trace, |seed| {
         let options = Options::draw(&seed, nodes);
@@ -134,7 +134,7 @@ fn again(seed: &Seed, without: &[Fault], nodes: Option<usize>) -> String {
 }
 
 /// Runs both clusters of a world.
-fn live(seed: &Seed, options: &Options, without: &SortedSet<Fault>, watch: &mut impl Watcher) -> Outcome {
+fn live(seed: &Seed, options: &Options, without: &BTreeSet<Fault>, watch: &mut impl Watcher) -> Outcome {
     let mut outcome = trial::live(seed, options.clone(), without, watch);
     if outcome.violation.is_none() && !without.contains(&Fault::Part) {
         let second = absence::live(seed, options, absence::Plan::draw(seed), watch);
@@ -149,7 +149,7 @@ fn live(seed: &Seed, options: &Options, without: &SortedSet<Fault>, watch: &mut 
 fn live_safely(
     seed: &Seed,
     options: &Options,
-    without: &SortedSet<Fault>,
+    without: &BTreeSet<Fault>,
     is_traced: bool,
 ) -> Result<Outcome, String> {
     let run = || {

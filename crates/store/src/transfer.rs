@@ -4,13 +4,14 @@
 //!
 //! Invariant: parts with the same term and index are from the same bytes, because one leader has made them from one state.
 
+use std::collections::BTreeMap;
+
 use crate::state::State;
 use crate::wire::{Packet, Part};
 use villein_core::store::kv::limits;
 use villein_core::store::{Position, ReplicaId};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Bytes of the largest state, with all its bookkeeping.
 const LARGEST: usize = 4 * limits::BYTES;
@@ -29,7 +30,7 @@ const KEPT: Duration = Duration::from_mins(1);
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
     /// By receiver.
-    outgoing: SortedMap<ReplicaId, Outgoing>,
+    outgoing: BTreeMap<ReplicaId, Outgoing>,
     incoming: Option<Incoming>,
     /// Packets to send, each with its receiver.
     pub(crate) out: Vec<(ReplicaId, Packet)>,
@@ -135,7 +136,8 @@ impl Transfers {
         for (to, transfer) in self.outgoing.iter_mut().filter(|(_, transfer)| transfer.send_at <= now) {
             self.out.extend(transfer.send(part_bytes_max, now).map(|packet| (*to, packet)));
         }
-        let stalled = self.outgoing.take_if(|_, transfer| transfer.has_stalled(now));
+        let stalled =
+            self.outgoing.extract_if(.., |_, transfer| transfer.has_stalled(now)).collect::<Vec<_>>();
         stalled.into_iter().map(|(id, _)| id).collect()
     }
 }

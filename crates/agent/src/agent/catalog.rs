@@ -1,5 +1,7 @@
 //! The catalog inside the agent: it follows the node's members, and its messages travel in the node's datagrams and calls.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Agent;
 use crate::cx::effect::{ListPart, ReplyTo};
 use crate::cx::fanout::Answers;
@@ -14,7 +16,6 @@ use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// First bytes of a datagram of the catalog. Those of leases are all zero, and those of `doctor` are random.
 pub const CATALOG_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 1];
@@ -23,12 +24,12 @@ pub const CATALOG_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 1];
 #[derive(Debug, Default)]
 pub(super) struct Link {
     /// The members that have changed since, and when it hears of them at the latest. It greets those of a burst together.
-    changed: SortedSet<Text>,
+    changed: BTreeSet<Text>,
     next_update: Instant,
     /// Whether it knows that these members are all.
     knows_all: bool,
     /// Its requests, by the numbers of their fan-outs.
-    requests: SortedMap<u64, RequestId>,
+    requests: BTreeMap<u64, RequestId>,
 }
 
 impl Agent {

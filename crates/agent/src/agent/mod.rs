@@ -36,7 +36,7 @@ use crate::model::records;
 use crate::model::service::Services;
 use crate::model::voters::Voters;
 use crate::ops::{self, Ops};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use villein_core::catalog::{Catalog, Lists};
 use villein_core::command::CommandId;
 use villein_core::member::Event;
@@ -45,7 +45,6 @@ use villein_core::rng::Rng;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::{Instant, earliest};
 use villein_core::{Node, io as node_io};
-use villein_sorted::SortedMap;
 
 /// One agent as a deterministic state machine.
 ///
@@ -84,7 +83,7 @@ pub struct Agent {
 
     node_out: node_io::Outbox,
     /// Receiver of the reply to each command that the node has not answered.
-    pending: SortedMap<CommandId, ReplyTo>,
+    pending: BTreeMap<CommandId, ReplyTo>,
     next_command: u64,
     /// User events of the node that have not been delivered yet.
     undelivered_events: VecDeque<Event>,
@@ -222,7 +221,7 @@ impl Agent {
             http: Http::default(),
             consul: Consul::default(),
             node_out: node_io::Outbox::new(),
-            pending: SortedMap::new(),
+            pending: BTreeMap::new(),
             next_command: 0,
             undelivered_events: VecDeque::new(),
             fan_outs: FanOuts::default(),

@@ -1,5 +1,7 @@
 //! The node inside the agent: its actions become those of the agent, and its events go to the parts that want them.
 
+use std::collections::BTreeMap;
+
 use super::Agent;
 use crate::features::{cluster, duties, handlers, store};
 use crate::io::{Conn, ConnOp, Outbox, Socket};
@@ -8,7 +10,6 @@ use crate::text::escape;
 use villein_core::io::{self as node_io, StreamId, StreamOp};
 use villein_core::member::{Event, MemberEventKind, Status};
 use villein_core::note::Level;
-use villein_sorted::SortedMap;
 
 impl Agent {
     /// Gives the node an input and carries out its actions.
@@ -143,7 +144,7 @@ impl Agent {
             return;
         }
         // Listeners need only the last state of each member.
-        let last: SortedMap<_, _> = self
+        let last: BTreeMap<_, _> = self
             .node
             .take_unmerged_events()
             .into_iter()

@@ -13,7 +13,6 @@ use crate::text::escape;
 use villein_core::store::kv::{self, Change, Op, Query, Scope, Verb};
 use villein_core::text::Text;
 use villein_rpc::Request;
-use villein_sorted::StableSort;
 
 /// Permission that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -220,7 +219,7 @@ impl Grant {
     pub(crate) fn prefixes_in(&self, tree: &[u8]) -> Vec<Text> {
         let within = self.0.iter().filter(|access| access.prefix.starts_with(tree));
         let mut prefixes: Vec<Text> = within.map(|access| access.prefix.clone()).collect();
-        prefixes.stable_sort();
+        prefixes.sort();
         prefixes.dedup_by(|later, earlier| later.starts_with(earlier));
         prefixes
     }

@@ -1,12 +1,13 @@
 //! The reply to `instances`: how the agent writes its catalog into it, and how a client reads it.
 
+use std::collections::BTreeSet;
+
 use crate::model::service::endpoint::{self, Endpoint};
 use crate::model::service::{Instance, SERVICES, Service, ServiceName, Services, State, write};
 use villein_core::catalog::{self, List, Lists};
 use villein_core::text::Text;
 use villein_rpc::instances::Listed;
 use villein_rpc::response::Member;
-use villein_sorted::SortedSet;
 
 const STATES: [(State, &str); 4] = [
     (State::Well, "healthy"),
@@ -18,7 +19,7 @@ const STATES: [(State, &str); 4] = [
 /// The entries of a host that the reply has: the routable instances of these services, or their others. No names mean all services.
 pub(crate) fn wanted<'a>(
     list: &'a List,
-    services: &SortedSet<ServiceName<Text>>,
+    services: &BTreeSet<ServiceName<Text>>,
     routable: bool,
 ) -> impl Iterator<Item = &'a catalog::Instance> {
     let is_wanted = |name: &[u8]| services.is_empty() || services.contains(&ServiceName(name.into()));

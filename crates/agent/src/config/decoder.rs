@@ -6,6 +6,8 @@
 //!
 //! Invariant: every file that Serf accepts is accepted.
 
+use std::collections::BTreeMap;
+
 use super::entry::several::{joined, takes_one, takes_several};
 use super::lint::suspicious::lint_source;
 use super::lint::{self, type_hints, unknown_key};
@@ -19,7 +21,6 @@ use crate::text::secrets::{OMITTED, hide_keys, is_in_kv_keys, redacted};
 use crate::text::suggest::fold;
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, StableSort};
 
 /// Key of another program's configuration, which has no meaning here.
 const IGNORED: &str = "MsgpackUseNewTimeFormat";
@@ -53,7 +54,7 @@ pub struct Decoded {
 }
 
 /// Line numbers by key.
-pub(super) type Lines = SortedMap<String, usize>;
+pub(super) type Lines = BTreeMap<String, usize>;
 
 /// One error or warning about a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -128,7 +129,7 @@ pub(super) fn error_in_file(text: &str, problems: &[Problem], path: &str) -> Str
 }
 
 /// Values by their known keys, each with its line number.
-type Known = SortedMap<&'static str, (usize, Json)>;
+type Known = BTreeMap<&'static str, (usize, Json)>;
 
 /// Decodes a file.
 pub fn decode(bytes: &[u8]) -> Result<Decoded, DecodeError> {
@@ -189,7 +190,7 @@ impl Decoder {
     fn take(&mut self, entries: Vec<Entry>) {
         let mut file = File::default();
         // Keys of the file, and those inside each object.
-        let mut inner: SortedMap<&'static str, Vec<&'static str>> = SortedMap::new();
+        let mut inner: BTreeMap<&'static str, Vec<&'static str>> = BTreeMap::new();
         for setting in all_settings() {
             let (object, key) = setting.key.split_once('.').unwrap_or(("", setting.key));
             inner.entry(object).or_default().push(key);
@@ -197,7 +198,7 @@ impl Decoder {
         let mut names = inner.remove("").unwrap_or_default();
         names.extend(inner.keys());
         let mut known = self.match_keys("", entries, &names);
-        let mut objects: SortedMap<&'static str, Known> = SortedMap::new();
+        let mut objects: BTreeMap<&'static str, Known> = BTreeMap::new();
         for (object, names) in inner {
             match known.remove(object) {
                 None | Some((_, Json::Null)) => {}
@@ -235,8 +236,8 @@ impl Decoder {
         &mut self,
         entries: Vec<Entry>,
         named: impl Fn(&str) -> String,
-    ) -> SortedMap<String, (usize, Json)> {
-        let mut last = SortedMap::new();
+    ) -> BTreeMap<String, (usize, Json)> {
+        let mut last = BTreeMap::new();
         for Entry { key, line, value } in entries {
             let key = json::readable(key).unwrap_or_else(|repaired| {
                 self.decoded.mistakes.push(not_utf8(line, &named(&repaired)));
@@ -521,12 +522,12 @@ impl Decoder {
     }
 
     fn finish(mut self) -> Result<Decoded, DecodeError> {
-        self.problems.stable_sort_by_key(|problem| problem.line);
+        self.problems.sort_by_key(|problem| problem.line);
         let warnings = lint_source(&self.decoded.file).into_iter();
         let placed = |warning: Problem| Problem { line: self.decoded.line(&warning.key), ..warning };
         self.decoded.warnings = warnings.map(placed).collect();
         let text = if !self.bullets.is_empty() {
-            self.bullets.stable_sort();
+            self.bullets.sort();
             format!("{} error(s) decoding:\n\n* {}", self.bullets.len(), self.bullets.join("\n* "))
         } else if let Some((_, text)) =
             self.bad_durations.into_iter().min_by_key(|(key, _)| reading_order(key))
@@ -598,7 +599,7 @@ fn shown(value: &Json) -> String {
             format!("[{}]", items.iter().map(|item| shown(&item.value)).collect::<Vec<_>>().join(" "))
         }
         Json::Map(entries) => {
-            let last: SortedMap<&[u8], &Json> =
+            let last: BTreeMap<&[u8], &Json> =
                 entries.iter().map(|entry| (&*entry.key, &entry.value)).collect();
             let pairs: Vec<String> = last
                 .into_iter()

@@ -8,6 +8,8 @@ pub(crate) mod leaves;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use self::leaves::leaves;
 use super::decoder::{Decoded, decode};
 use super::lint::effect::unmet_needs;
@@ -19,7 +21,6 @@ use crate::model::tags::is_reserved;
 use serde_json::Value;
 use villein_core::text::Text;
 use villein_rpc::config::{ConfigValue, Configuration};
-use villein_sorted::{SortedMap, StableSort};
 
 /// What these files configure without an agent. `Err` is the message for the operator.
 pub fn list_files(files: &[ConfigFile]) -> Result<Configuration, String> {
@@ -73,7 +74,7 @@ impl Listing {
             }
         }
 
-        let unmet: SortedMap<String, String> =
+        let unmet: BTreeMap<String, String> =
             unmet_needs(merged).into_iter().map(|found| (found.key, found.reason)).collect();
         for row in &mut self.settings {
             // The need of a list or a map applies to each of its elements.
@@ -105,9 +106,9 @@ impl Listing {
     /// Sorts each list as the manual's table is sorted.
     pub(crate) fn into_reply(self) -> Configuration {
         let order = all_settings().into_iter().enumerate();
-        let order: SortedMap<&str, usize> = order.map(|(at, setting)| (setting.key, at)).collect();
+        let order: BTreeMap<&str, usize> = order.map(|(at, setting)| (setting.key, at)).collect();
         let [settings, ignored, pending] = [self.settings, self.ignored, self.pending].map(|mut rows| {
-            rows.stable_sort_by_key(|row| order.get(row.setting()).copied());
+            rows.sort_by_cached_key(|row| order.get(row.setting()).copied());
             rows.into_iter().map(Row::into_record).collect()
         });
         Configuration { settings, ignored, pending, reload_failed: false }
@@ -182,9 +183,9 @@ pub(crate) enum Source {
 /// Finds the last source of each key of the merged settings.
 #[derive(Default)]
 struct Attribution {
-    sources: SortedMap<String, Source>,
+    sources: BTreeMap<String, Source>,
     /// The lengths of the merged lists so far, by which the indexes of the next source are shifted.
-    lengths: SortedMap<&'static str, usize>,
+    lengths: BTreeMap<&'static str, usize>,
     voters: Vec<Text>,
 }
 

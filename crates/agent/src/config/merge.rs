@@ -4,13 +4,14 @@
 //! is false, because the operator typed it. Invariant: an empty text, a zero or a false in a file does not undo an
 //! earlier value, unless zero has a meaning of its own.
 
+use std::collections::BTreeSet;
+
 use super::decoder::decode;
 use super::lint::suspicious::lint_source;
 use super::origins::Origins;
 use super::raw::{File, Record, Setting, Slot};
 use crate::io::ConfigFile;
 use villein_core::text::Text;
-use villein_sorted::SortedSet;
 
 /// Settings of all sources combined.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -115,7 +116,7 @@ fn merge_slots(merged: &mut File, later: &mut File, typed: bool) {
 
 /// Whether two lists have the same names, in any order.
 pub(super) fn same_names(one: &[Text], other: &[Text]) -> bool {
-    one.iter().collect::<SortedSet<_>>() == other.iter().collect()
+    one.iter().collect::<BTreeSet<_>>() == other.iter().collect()
 }
 
 fn replace<T>(place: &mut Option<T>, value: Option<T>) {

@@ -2,12 +2,13 @@
 //!
 //! Invariant: a list element is reported with its index in its own file.
 
+use std::collections::BTreeMap;
+
 use super::decoder::{Decoded, Problem};
 use super::entry::Entry;
 use super::merge::same_names;
 use super::raw::{File, Record, Slot};
 use crate::config::lint::Flaw;
-use villein_sorted::SortedMap;
 
 /// Sources of settings in their order, each with its path.
 #[derive(Debug, Default)]
@@ -54,7 +55,7 @@ impl Origins {
     }
 
     fn duplicates<E: Entry>(&self, list: fn(&File) -> &Vec<E>) -> Vec<Problem> {
-        let (mut found, mut first) = (Vec::new(), SortedMap::new());
+        let (mut found, mut first) = (Vec::new(), BTreeMap::new());
         let key = |index: usize| format!("{}[{index}].{}", E::LIST, E::ID);
         let entries = self.files.iter().enumerate().flat_map(|(at, (_, decoded))| {
             list(&decoded.file).iter().enumerate().map(move |(index, entry)| (at, index, entry.id()))

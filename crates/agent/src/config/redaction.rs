@@ -4,7 +4,6 @@ use super::lint::walk;
 use super::listing::leaves::{self, HIDDEN};
 use super::raw::{File, Slot};
 use villein_core::text::Text;
-use villein_sorted::StableSort;
 
 /// Shorter values protect nothing, and would match inside ordinary words.
 const SHORTEST: usize = 4;
@@ -25,7 +24,7 @@ impl Redactor {
                 self.secrets.push(String::from_utf8_lossy(secret.reveal()).into_owned());
             }
         });
-        self.secrets.stable_sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+        self.secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
     }
 
     /// Also hides join tokens and the passwords in URLs. Text without a secret keeps its bytes.

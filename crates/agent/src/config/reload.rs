@@ -12,10 +12,10 @@ use crate::config::raw::{Record, find_setting};
 use crate::config::{File, Sources, values};
 use crate::io::ConfigFile;
 use crate::model::tags::{TagChange, is_reserved};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_sorted::SortedSet;
 
 /// What a reload needs to know about the start and about earlier reloads.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ pub(crate) struct Reloader {
     /// The files of the last accepted reload, if they differ from the files at the start.
     changed_files: Option<Vec<ConfigFile>>,
     /// Names of the tags that come from the configuration. All other tags were set at run time, and stay.
-    mentioned: SortedSet<Text>,
+    mentioned: BTreeSet<Text>,
 }
 
 /// Changes that a new configuration makes.
@@ -46,7 +46,7 @@ pub(crate) struct Plan {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Unapplied {
     /// Their values would keep the next agent from starting.
-    pub(crate) invalid: SortedSet<String>,
+    pub(crate) invalid: BTreeSet<String>,
     /// They have changed since the start, and need a restart.
     pub(crate) waiting: Vec<&'static str>,
 }
@@ -93,7 +93,7 @@ impl Reloader {
         values::discovery(&file)?;
         let errors: Vec<Diagnostic> = restart_errors(&file).collect();
         warnings.extend(errors.iter().map(restart_failure));
-        let mut invalid: SortedSet<String> = errors.into_iter().map(|error| error.key).collect();
+        let mut invalid: BTreeSet<String> = errors.into_iter().map(|error| error.key).collect();
         invalid.extend(values::log_level(&file).is_err().then(|| "log_level".to_owned()));
         invalid.extend(values::tags(&file).is_err().then(|| "tags".to_owned()));
         let mut waiting = self.sources.merged.keys_for_a_restart(&file);

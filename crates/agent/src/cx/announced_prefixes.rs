@@ -3,6 +3,8 @@
 //! Any member can announce a prefix, so this is a guard against mistakes and no permission. Invariant: an announcement only ever
 //! refuses a plain write. It changes no read, no deletion and no lock, and nothing on a host that has the setting.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Cx;
 use crate::limits::PLAIN_WRITE_MEMORY;
 use crate::model::encryption::{Fault, KeyFault, Mode, has_header};
@@ -14,16 +16,15 @@ use villein_core::catalog::Lists;
 use villein_core::store::kv::{Op, Verb};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The announcements by prefix, so that a write does not visit the lists of all hosts.
 #[derive(Debug, Default)]
-pub(crate) struct AnnouncedPrefixes(SortedMap<Text, Announcement>);
+pub(crate) struct AnnouncedPrefixes(BTreeMap<Text, Announcement>);
 
 #[derive(Debug, Default)]
 struct Announcement {
     /// Never empty. A failed host keeps its list, and so its place here.
-    hosts: SortedSet<Text>,
+    hosts: BTreeSet<Text>,
     /// When this host has last refused a write because of it.
     refused_at: Option<Instant>,
 }

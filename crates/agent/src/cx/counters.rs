@@ -1,7 +1,8 @@
 //! Counters of dropped and refused input, for `info` and the metrics.
 
+use std::collections::BTreeMap;
+
 use super::throttle::Throttle;
-use villein_sorted::SortedMap;
 
 /// Totals since the start of the agent. State is not kept here: features report it themselves.
 #[derive(Debug, Default)]
@@ -9,7 +10,7 @@ pub(crate) struct Counters {
     /// Time of day at which this agent started, in seconds since 1970.
     pub(crate) started_at: i64,
     /// Number of times that the node reported each note.
-    pub(crate) notes: SortedMap<&'static str, u64>,
+    pub(crate) notes: BTreeMap<&'static str, u64>,
     /// Client connections that were refused or closed because of what their clients did or failed to do.
     pub(crate) rpc: u64,
     /// Wrong tokens of RPC and HTTP clients.

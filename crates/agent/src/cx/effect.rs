@@ -3,6 +3,8 @@
 //! The agent applies them in order before its next input, so no feature calls another one. What must happen outside the
 //! process is an [`Action`](crate::io::Action) instead.
 
+use std::collections::BTreeMap;
+
 use super::fanout::FanOut;
 use super::file_stamps::FileKey;
 use super::ids::CallOwner;
@@ -28,7 +30,6 @@ use villein_core::io::StreamId;
 use villein_core::lease::WantId;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 /// Something that the agent does on behalf of a feature, an operation or a client.
 #[derive(Debug)]
@@ -64,7 +65,7 @@ pub(crate) enum Effect {
     /// Instances that are gone were removed on purpose.
     Removed(Removal),
     /// Stored instances have got new IDs, here by their old ones. It precedes the first [`Effect::Discovered`].
-    Renamed(SortedMap<String, String>),
+    Renamed(BTreeMap<String, String>),
     /// An operator removes the last instances of these services with the reload that follows.
     RetireServices(Vec<String>),
     /// A client's reload has passed its preview, so these files are to take effect.

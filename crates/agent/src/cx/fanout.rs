@@ -9,7 +9,7 @@ use super::effect::{Effect, ReplyTo};
 use super::ids::FanOutOwner;
 use crate::limits::{FAN_OUT_CALLS, FAN_OUT_PAUSE, FAN_OUT_ROUND_TRIPS, FAN_OUT_TIME, FAN_OUTS};
 use crate::model::peer::PeerMessage;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -18,10 +18,9 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The answer of each member by its name.
-pub(crate) type Answers = SortedMap<Text, Result<Box<[u8]>, NoAnswer>>;
+pub(crate) type Answers = BTreeMap<Text, Result<Box<[u8]>, NoAnswer>>;
 
 /// Why a member has not answered.
 #[derive(Clone, Debug)]
@@ -56,10 +55,10 @@ pub(crate) struct FanOut {
     /// Members that have not been called yet.
     waiting: VecDeque<(Text, Question)>,
     /// Those whose calls have no stream yet, and the others.
-    dialling: SortedMap<Text, Question>,
-    calls: SortedMap<StreamId, Call>,
+    dialling: BTreeMap<Text, Question>,
+    calls: BTreeMap<StreamId, Call>,
     /// The same calls, in the order in which their time ends.
-    timeouts: SortedSet<(Instant, StreamId)>,
+    timeouts: BTreeSet<(Instant, StreamId)>,
     /// Set while the node has no room for calls.
     refusals: Option<Refusals>,
 }
@@ -112,9 +111,9 @@ impl Cx<'_> {
             number,
             answers: Answers::new(),
             waiting,
-            dialling: SortedMap::new(),
-            calls: SortedMap::new(),
-            timeouts: SortedSet::new(),
+            dialling: BTreeMap::new(),
+            calls: BTreeMap::new(),
+            timeouts: BTreeSet::new(),
             refusals: None,
         })));
         number
@@ -123,7 +122,7 @@ impl Cx<'_> {
 
 /// Fan-outs in progress by their numbers, so the oldest comes first.
 #[derive(Debug, Default)]
-pub(crate) struct FanOuts(SortedMap<u64, FanOut>);
+pub(crate) struct FanOuts(BTreeMap<u64, FanOut>);
 
 impl FanOuts {
     pub(crate) fn add(&mut self, fan_out: FanOut, cx: &mut Cx<'_>) {
@@ -187,7 +186,7 @@ impl FanOuts {
             return;
         }
         let is_over = |_: &u64, fan_out: &mut FanOut| fan_out.advance(cx);
-        for (_, fan_out) in self.0.take_if(is_over) {
+        for (_, fan_out) in self.0.extract_if(.., is_over).collect::<Vec<_>>() {
             end(fan_out, cx);
         }
     }

@@ -3,11 +3,12 @@
 //!
 //! A failed write counts until a later one succeeds. No fault counts for longer than [`FAULT_MEMORY`] after it was last seen.
 
+use std::collections::BTreeMap;
+
 use super::refusals::Refusals;
 use crate::limits::{FAULT_MEMORY, PROBLEM_TEXT, SNAPSHOT_FAULT_MEMORY};
 use crate::text::escape;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// A file that has its own code for writing. [`super::state_file`] tracks the failures of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,10 +36,10 @@ pub(crate) enum Fault {
 /// The last fault of each kind, with its time.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
-    last: SortedMap<Key, (Instant, Fault)>,
+    last: BTreeMap<Key, (Instant, Fault)>,
     pub(crate) refusals: Refusals,
     /// The readers of the previous agent's Consul API that have not come back, and since when they are awaited.
-    pub(crate) missing_readers: SortedMap<ReaderKind, (String, Instant)>,
+    pub(crate) missing_readers: BTreeMap<ReaderKind, (String, Instant)>,
     /// The last client of the Consul API that has asked for a session with neither checks nor a TTL, and when.
     pub(crate) unchecked_session: Option<(String, Instant)>,
     pub(crate) partial_filter: Option<PartialFilter>,

@@ -8,11 +8,11 @@
 
 use super::Cx;
 use super::effect::Effect;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, SortedSet};
 use xxhash_rust::xxh64::xxh64;
 
 /// Identifies a generated file by a hash of its path.
@@ -32,10 +32,10 @@ pub(crate) struct FileStamp {
 /// The stamps in both state files.
 #[derive(Debug, Default)]
 pub(crate) struct FileStamps {
-    in_snapshot: SortedMap<FileKey, FileStamp>,
-    in_catalog: SortedMap<FileKey, FileStamp>,
+    in_snapshot: BTreeMap<FileKey, FileStamp>,
+    in_catalog: BTreeMap<FileKey, FileStamp>,
     /// What `SNAPSHOT.catalog` gets with its next write. `None` removes a stamp.
-    for_catalog: SortedMap<FileKey, Option<FileStamp>>,
+    for_catalog: BTreeMap<FileKey, Option<FileStamp>>,
 }
 
 impl FileKey {
@@ -106,8 +106,10 @@ impl FileStamps {
     }
 
     /// Drops the stamps of all files but these.
-    pub(crate) fn retain(files: &SortedSet<FileKey>, cx: &mut Cx<'_>) {
-        for (file, _) in cx.file_stamps.in_snapshot.take_if(|file, _| !files.contains(file)) {
+    pub(crate) fn retain(files: &BTreeSet<FileKey>, cx: &mut Cx<'_>) {
+        for (file, _) in
+            cx.file_stamps.in_snapshot.extract_if(.., |file, _| !files.contains(file)).collect::<Vec<_>>()
+        {
             cx.file_stamps.for_catalog.insert(file, None);
             cx.emit(Effect::RecordFileStamp(file, Text::default()));
         }
@@ -133,7 +135,7 @@ impl FileStamps {
         changes.into_keys().collect()
     }
 
-    pub(crate) fn in_catalog(&self) -> &SortedMap<FileKey, FileStamp> {
+    pub(crate) fn in_catalog(&self) -> &BTreeMap<FileKey, FileStamp> {
         &self.in_catalog
     }
 }

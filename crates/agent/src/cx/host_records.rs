@@ -5,11 +5,12 @@
 //!
 //! Invariant: an amendment counts completely or not at all, and none counts after a damaged one.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use villein_core::text::Text;
 use villein_core::wire::native;
-use villein_sorted::{SortedMap, SortedSet};
 use xxhash_rust::xxh64::xxh64;
 
 /// A file without amendments.
@@ -20,7 +21,7 @@ pub(crate) fn whole<T: Serialize>(magic: &[u8], entries: &[T]) -> Vec<u8> {
 }
 
 /// The bytes after which these hosts have exactly these entries.
-pub(crate) fn amendment<T: Serialize>(hosts: &SortedSet<Text>, entries: &[T]) -> Vec<u8> {
+pub(crate) fn amendment<T: Serialize>(hosts: &BTreeSet<Text>, entries: &[T]) -> Vec<u8> {
     let mut body = Vec::new();
     native::append(&(hosts, entries), &mut body);
     [&(body.len() as u32).to_be_bytes()[..], &xxh64(&body, 0).to_be_bytes(), &body].concat()
@@ -33,7 +34,7 @@ pub(crate) fn decode<T: DeserializeOwned>(magic: &[u8], file: &[u8], host_of: fn
         return Vec::new();
     };
 
-    let mut amended: SortedMap<Text, Vec<T>> = SortedMap::new();
+    let mut amended: BTreeMap<Text, Vec<T>> = BTreeMap::new();
     while let Some(Ok((hosts, newer))) = take_body(&mut rest).map(postcard::from_bytes::<(Vec<Text>, Vec<T>)>)
     {
         amended.extend(hosts.into_iter().map(|host| (host, Vec::new())));
@@ -64,7 +65,7 @@ mod tests {
 
     const MAGIC: &[u8] = b"test 1\n";
 
-    fn read(file: &[u8]) -> SortedMap<Text, u8> {
+    fn read(file: &[u8]) -> BTreeMap<Text, u8> {
         decode::<(Text, u8)>(MAGIC, file, |(host, _)| host).into_iter().collect()
     }
 
@@ -76,7 +77,7 @@ mod tests {
         ) {
             let first = vec![(Text::from("a"), 0_u8)];
             let mut file = whole(MAGIC, &first);
-            let mut expected: SortedMap<Text, u8> = first.iter().cloned().collect();
+            let mut expected: BTreeMap<Text, u8> = first.iter().cloned().collect();
 
             for (host, value) in changes {
                 let host = Text::from(host);

@@ -3,9 +3,10 @@
 //! Invariant: a child and a call are known from their start to their end. The ID of a file operation encodes its owner, and
 //! each owner has its own counter.
 
+use std::collections::BTreeMap;
+
 use crate::io::{ChildId, FileId};
 use villein_core::io::StreamId;
-use villein_sorted::SortedMap;
 
 /// Part that starts children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +83,9 @@ pub(crate) enum FanOutOwner {
 pub(crate) struct Ids {
     next_child: u64,
     next_fan_out: u64,
-    next_file: SortedMap<FileOwner, u64>,
-    pub(crate) children: SortedMap<ChildId, ChildOwner>,
-    pub(crate) calls: SortedMap<StreamId, CallOwner>,
+    next_file: BTreeMap<FileOwner, u64>,
+    pub(crate) children: BTreeMap<ChildId, ChildOwner>,
+    pub(crate) calls: BTreeMap<StreamId, CallOwner>,
 }
 
 impl Ids {

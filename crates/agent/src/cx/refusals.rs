@@ -2,12 +2,13 @@
 //!
 //! Invariant: whatever clients send, memory and the log stay bounded.
 
+use std::collections::BTreeSet;
+
 use super::Cx;
 use crate::limits::{PROBLEM_TEXT, REFUSAL_MEMORY, REFUSALS, REFUSALS_LOGGED};
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Debug, Default)]
@@ -15,7 +16,7 @@ pub(crate) struct Refusals {
     /// The latest is last.
     recent: Vec<Refusal>,
     /// Fingerprints of the kinds that the log has.
-    logged: SortedSet<u64>,
+    logged: BTreeSet<u64>,
 }
 
 /// The requests of one client to one route that were refused for one reason.

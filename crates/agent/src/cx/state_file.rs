@@ -10,10 +10,10 @@ use crate::config::Settings;
 use crate::io::{Contents, FileContents, FileId, FileOp, Tail};
 use crate::limits::{APPENDED_BYTES, RECORDS_WRITE_RATE, WRITABLE_RETRY};
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// A file in which the agent stores state for its next run.
@@ -63,7 +63,7 @@ pub(crate) struct Failure {
 /// The state of all files that are in use.
 #[derive(Debug, Default)]
 pub(crate) struct StateFiles {
-    slots: SortedMap<StateFile, Slot>,
+    slots: BTreeMap<StateFile, Slot>,
     /// When failed writes are repeated.
     retry_at: Option<Instant>,
 }

@@ -11,12 +11,11 @@ use crate::io::{Clock, Outbox, Sink, StoreOp};
 use crate::limits::{METRIC_INTERVALS, METRIC_NAMES, METRIC_PACKET_BYTES};
 use crate::text::escape;
 use crate::text::time::local;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
 use villein_core::metric::{Kind, Metric, Tally};
 use villein_core::time::{Duration, Instant};
 use villein_core::{Node, Stats};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// First part of every name.
 const PREFIX: &str = "serf-agent";
@@ -36,13 +35,13 @@ pub(crate) struct Telemetry {
     sinks: Vec<Sink>,
     host_name: String,
     /// Sinks whose failure was already logged.
-    failed: SortedSet<Sink>,
+    failed: BTreeSet<Sink>,
     started: Option<Instant>,
     current: Interval,
     /// The values of [`MEMBERS`], if the current interval has any.
     members: Option<[usize; 3]>,
     /// Counts and measurements of the node since the start, without the current interval.
-    totals: SortedMap<Metric, Tally>,
+    totals: BTreeMap<Metric, Tally>,
     /// Finished intervals, the oldest first.
     finished: VecDeque<Interval>,
     /// Complete lines that wait for the sinks.
@@ -60,7 +59,7 @@ struct Interval {
     samples: Tallies,
 }
 
-type Tallies = SortedMap<String, Tally>;
+type Tallies = BTreeMap<String, Tally>;
 
 impl Telemetry {
     /// Creates empty metrics.
@@ -72,11 +71,11 @@ impl Telemetry {
         Telemetry {
             sinks,
             host_name,
-            failed: SortedSet::new(),
+            failed: BTreeSet::new(),
             started: None,
             current: Interval::default(),
             members: None,
-            totals: SortedMap::new(),
+            totals: BTreeMap::new(),
             finished: VecDeque::new(),
             pending: String::new(),
             flush_at: None,

@@ -6,10 +6,10 @@
 //! more that counts the others. Of lines that are ordinary and many, there is one in each [`ORDINARY_INTERVAL`].
 
 use crate::limits::{BURST_LINES, LOSS_INTERVAL, ORDINARY_INTERVAL};
+use std::collections::BTreeMap;
 use std::fmt;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Counter for one kind of loss.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl Throttle {
 #[derive(Debug, Default)]
 pub(crate) struct Bursts {
     /// Kinds are names in this program's code, so there are few.
-    kinds: SortedMap<&'static str, Burst>,
+    kinds: BTreeMap<&'static str, Burst>,
 }
 
 /// Similar lines since the first of them.

@@ -2,8 +2,9 @@
 //!
 //! Invariant: no account can use up the allowance of another. Only tokens also have a common bound, which takes several to reach.
 
+use std::collections::BTreeMap;
+
 use crate::limits::TOKEN_ALLOWANCES;
-use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,7 +21,7 @@ pub(crate) enum Account {
 
 /// How much of one resource each account uses.
 #[derive(Debug, Default)]
-pub(crate) struct Ledger(SortedMap<Account, usize>);
+pub(crate) struct Ledger(BTreeMap<Account, usize>);
 
 impl Account {
     pub(crate) fn of_token(token: &[u8]) -> Account {

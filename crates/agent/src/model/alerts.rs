@@ -2,6 +2,8 @@
 //!
 //! Invariant: two ledgers that have merged each other are equal, and a merge never takes a delivery back.
 
+use std::collections::BTreeMap;
+
 use super::problem::{Age, Coding, Problem, ReleasedProblem, Severity};
 use crate::limits::{
     ALERT_EFFECTS, ALERT_HOSTS, ALERT_MEMORY, ALERT_SHARED_KEYS, ALERT_TEXT, ALERTS, ALERTS_MAX,
@@ -9,7 +11,6 @@ use crate::limits::{
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
 use villein_core::wire::native;
-use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// Name of the event.
@@ -108,7 +109,7 @@ pub(crate) enum State {
 pub(crate) struct Ledger {
     /// When any host first watched, in seconds since 1970. Earlier moves are not reported.
     pub(crate) since: Option<i64>,
-    alerts: SortedMap<AlertId, Alert>,
+    alerts: BTreeMap<AlertId, Alert>,
     /// When another ledger last had an undelivered alert that expires as soon as it is delivered.
     #[serde(skip)]
     overdue_at: Option<i64>,
@@ -283,7 +284,7 @@ impl Ledger {
     }
 
     pub(crate) fn take_provisional(&mut self) -> Vec<(AlertId, Alert)> {
-        self.alerts.take_if(|_, alert| alert.is_provisional())
+        self.alerts.extract_if(.., |_, alert| alert.is_provisional()).collect::<Vec<_>>()
     }
 
     /// Adds news, unless later ones are known.

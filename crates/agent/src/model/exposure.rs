@@ -5,7 +5,6 @@
 use crate::limits::{AUDIT_FINDINGS, AUDIT_TEXT};
 use serde::{Deserialize, Serialize};
 use villein_rpc::response::NOT_EXAMINED;
-use villein_sorted::StableSort;
 
 /// The kinds of findings that this release reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,7 +104,7 @@ impl Exposure {
 /// Bounds the findings of one host, and says so if any are left out.
 pub(crate) fn bounded(mut found: Vec<Exposure>) -> Vec<Exposure> {
     if found.len() > AUDIT_FINDINGS {
-        found.stable_sort_by_key(|exposure| !exposure.is_critical);
+        found.sort_by_key(|exposure| !exposure.is_critical);
         let omitted = found.split_off(AUDIT_FINDINGS - 1).len();
         let why = format!("{omitted} more findings are not listed");
         found.push(Exposure::partly_examined(&why, "fix the listed findings, and run this again"));

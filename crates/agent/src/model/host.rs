@@ -1,11 +1,11 @@
 //! A member as generated files, templates and DNS see it.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::Node;
 use villein_core::member::Member as NodeMember;
 use villein_core::text::Text;
 use villein_rpc::response::Member;
-use villein_sorted::SortedMap;
 
 use crate::model::out_of_service;
 use crate::model::records;
@@ -59,7 +59,7 @@ impl Host {
 /// Distances in a file. They are measured all the time and never twice the same, so a file keeps each one until it is
 /// wrong by half: a service need not read it again for less.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Distances(SortedMap<Text, f64>);
+pub(crate) struct Distances(BTreeMap<Text, f64>);
 
 impl Distances {
     /// Gives members the distances that they had before, if these are still about right.

@@ -6,7 +6,6 @@ use super::service::endpoint::is_id;
 use crate::limits::{OUTAGE_HOST_NAME, OUTAGE_HOSTS, OUTAGE_SERVICES, SERVICES_MISSED};
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
-use villein_sorted::StableSort;
 
 /// The complete lists of one agent. A new field needs a new message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +63,7 @@ impl Outages {
     /// Drops invalid names, and the oldest entries beyond the limits.
     pub(crate) fn bounded(mut self) -> Outages {
         self.failed.retain(|host| host.name.len() <= OUTAGE_HOST_NAME);
-        self.failed.stable_sort_by_key(|host| host.age);
+        self.failed.sort_by_key(|host| host.age);
         self.failed.truncate(OUTAGE_HOSTS);
         let mut room = OUTAGE_SERVICES;
         for FailedHost { services, .. } in &mut self.failed {
@@ -74,10 +73,10 @@ impl Outages {
             room -= services.len();
         }
         self.departed.retain(|(name, _)| is_id(name.as_bytes()));
-        self.departed.stable_sort_by_key(|(_, age)| *age);
+        self.departed.sort_by_key(|(_, age)| *age);
         self.departed.truncate(SERVICES_MISSED);
         self.removals.retain(|removal| removal.name.len() <= OUTAGE_HOST_NAME);
-        self.removals.stable_sort_by_key(|removal| removal.age);
+        self.removals.sort_by_key(|removal| removal.age);
         self.removals.truncate(OUTAGE_HOSTS);
         self
     }

@@ -3,6 +3,8 @@
 //! Invariant: services always leave room for a drain. The out-of-service reasons get the remaining space, and are shortened
 //! if they do not fit.
 
+use std::collections::BTreeMap;
+
 use super::drain::DRAINED;
 use super::out_of_service::{OutOfService, SHORT};
 use crate::model::service::{self, SERVICES, Service};
@@ -10,7 +12,6 @@ use villein_core::limits::META;
 use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_core::wire::serf::encode_meta;
-use villein_sorted::SortedMap;
 
 /// Tag that says which instance a record for a template stands for. In the catalog, it has the host name and port of an
 /// instance that is not routable. It is never shown.
@@ -87,13 +88,13 @@ pub(crate) struct TagChange {
 }
 
 /// `SERF_TAG_X` variables by name. If several tags make the same variable, the last tag by name counts.
-pub(crate) fn tag_variables(tags: &Tags) -> SortedMap<Vec<u8>, Vec<u8>> {
+pub(crate) fn tag_variables(tags: &Tags) -> BTreeMap<Vec<u8>, Vec<u8>> {
     tags.iter().map(|(name, value)| (tag_variable(name), value.to_vec())).collect()
 }
 
 /// Tags whose values handlers cannot see, because a tag with a later name makes the same variable.
 pub(crate) fn hidden_tags(tags: &Tags) -> Vec<&Text> {
-    let mut seen = SortedMap::new();
+    let mut seen = BTreeMap::new();
     tags.keys().filter_map(|name| seen.insert(tag_variable(name), name)).collect()
 }
 

@@ -4,10 +4,10 @@
 //! only the names of options leave this file.
 
 use super::service::Instance;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, SortedSet};
 
 pub(crate) const ENABLE: &str = "traefik.enable";
 pub(crate) const DOCKER: &str = "@docker";
@@ -23,15 +23,15 @@ pub(crate) struct Key<'a> {
 }
 
 /// The options of one object, without those that have their defaults.
-type Options = SortedMap<String, String>;
+type Options = BTreeMap<String, String>;
 
 /// The objects of one instance, by names such as `http.routers.shop`.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Objects(SortedMap<String, Options>);
+pub struct Objects(BTreeMap<String, Options>);
 
 /// The objects of many instances: each variant of each, with the hosts that define it so.
 #[derive(Debug, Default)]
-pub struct Routing(SortedMap<String, SortedMap<Options, Vec<Replicas>>>);
+pub struct Routing(BTreeMap<String, BTreeMap<Options, Vec<Replicas>>>);
 
 /// The hosts of one definition. All its objects share them.
 type Replicas = Arc<[Text]>;
@@ -157,7 +157,7 @@ fn normalized(key: &Key<'_>, value: &str) -> String {
 impl Routing {
     /// Decodes the tags once for all replicas.
     pub fn new<'a>(instances: impl Iterator<Item = Instance<'a>>) -> Routing {
-        let mut replicas = SortedMap::<_, Vec<&Text>>::new();
+        let mut replicas = BTreeMap::<_, Vec<&Text>>::new();
         for one in instances {
             replicas.entry(one.definition()).or_default().push(&one.host().name);
         }
@@ -194,8 +194,8 @@ impl Routing {
     }
 
     /// The middlewares of this provider that are used and not defined, each with the names of the routers and chains that use it.
-    pub(crate) fn missing_middlewares(&self) -> SortedMap<String, SortedSet<Text>> {
-        let mut missing = SortedMap::<_, SortedSet<Text>>::new();
+    pub(crate) fn missing_middlewares(&self) -> BTreeMap<String, BTreeSet<Text>> {
+        let mut missing = BTreeMap::<_, BTreeSet<Text>>::new();
         for (object, variants) in &self.0 {
             let [protocol, _, user] = object.split('.').collect::<Vec<_>>()[..] else { continue };
             let lists = variants.keys().flatten().filter(|(option, _)| option.ends_with("middlewares"));
@@ -214,12 +214,12 @@ impl Routing {
 
     /// The hosts that define an object.
     pub(crate) fn hosts(&self, object: &str) -> Vec<Text> {
-        distinct_hosts(self.0.get(object).into_iter().flat_map(SortedMap::values).flatten())
+        distinct_hosts(self.0.get(object).into_iter().flat_map(BTreeMap::values).flatten())
     }
 }
 
 fn distinct_hosts<'a>(replicas: impl Iterator<Item = &'a Replicas>) -> Vec<Text> {
-    let all: SortedSet<&Text> = replicas.flat_map(|hosts| hosts.iter()).collect();
+    let all: BTreeSet<&Text> = replicas.flat_map(|hosts| hosts.iter()).collect();
     all.into_iter().cloned().collect()
 }
 

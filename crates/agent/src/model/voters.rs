@@ -9,7 +9,6 @@ use villein_core::member::Member;
 use villein_core::store::{Leadership, Link, Phase, ReplicaId, Seat, UnownedLog, VoterList};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::StableSort;
 
 #[derive(Debug, Default)]
 pub(crate) struct Voters {
@@ -42,7 +41,7 @@ impl Voters {
             let is_present = |seat: &&Seat| seat.is_outgoing || list.phase != Phase::Joint;
             let name = |seat: &Seat| seat.name.clone();
             voters.names = list.lease_voters().filter(is_present).map(name).collect();
-            voters.names.stable_sort();
+            voters.names.sort();
             voters.incoming =
                 list.lease_voters().map(name).filter(|name| !voters.names.contains(name)).collect();
             voters.lease_time = list.lease_time;
@@ -148,7 +147,7 @@ impl Voters {
         }
         let mut names: Vec<Text> =
             list.seats.iter().filter(|seat| seat.votes).map(|seat| seat.name.clone()).collect();
-        names.stable_sort();
+        names.sort();
         let names = names.iter().map(Text::to_string).collect::<Vec<_>>().join(", ");
         Some(match list.phase {
             Phase::Recovering(_) => {

@@ -13,7 +13,6 @@ use crate::records::View;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Status;
 use villein_core::text::Text;
-use villein_sorted::StableSort;
 
 /// Most hosts that a remedy names in one command.
 const NAMED_HOSTS: usize = 8;
@@ -59,7 +58,7 @@ pub(super) fn withhold_blame(problems: &mut Vec<Placed>, cx: &Cx<'_>) {
     if cx.node.others_live() || names.is_empty() || is_pair {
         return;
     }
-    names.stable_sort();
+    names.sort();
     let why = format!("either this host is partitioned, or {} failed", listed(&names));
     let problem = Problem::new(Code::HostAlone, "reaches no other member", remedy::minority());
     // A voter that had left may be back by now.

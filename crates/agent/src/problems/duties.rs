@@ -14,7 +14,6 @@ use crate::text::time::span;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::{Duty, StatusItem, VoterState};
-use villein_sorted::StableSort;
 
 pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let Summary { duties, starting_voters, without_standby, foreign_holders, .. } = summary;
@@ -152,7 +151,7 @@ pub(super) fn of_single_voter(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     }
     let Some((_, offers)) = view.features.duties.report().as_voter(cx) else { return Vec::new() };
     let mut names: Vec<Text> = offers.into_iter().map(|(_, offer)| offer.name).collect();
-    names.stable_sort();
+    names.sort();
     let problem = |offers: &[Text]| {
         let what = "cannot fail over if this host fails, because it is the only voter";
         Problem::new(Code::DutySingleVoter, what, remedy::single_voter()).of(offers[0].to_string())

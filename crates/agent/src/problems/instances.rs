@@ -1,5 +1,7 @@
 //! The problems with containers, registrations and the catalog.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::containers::of_container;
 use crate::cx::Cx;
 use crate::cx::faults::PartialFilter;
@@ -15,7 +17,6 @@ use crate::model::service::endpoint::{cluster_limit, host_limit};
 use crate::text::escape;
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The problems of this host.
 pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
@@ -53,7 +54,7 @@ fn of_readers(cx: &Cx<'_>) -> Option<Problem> {
         .missing_readers
         .values()
         .filter(|(_, since)| READER_MISSING.contains(&cx.clock.now.since(*since)));
-    let clients: SortedSet<Text> = missing.map(|(client, _)| client.as_str().into()).collect();
+    let clients: BTreeSet<Text> = missing.map(|(client, _)| client.as_str().into()).collect();
     let remedy = remedy::missing_reader();
     (!clients.is_empty()).then(|| {
         let what = format!(
@@ -206,7 +207,7 @@ pub(super) fn of_unaware(cx: &Cx<'_>) -> Option<Problem> {
 
 /// The services with an instance that its host's tag does not have.
 fn unseen_services(cx: &Cx<'_>) -> Vec<Text> {
-    let mut services = SortedSet::<Text>::new();
+    let mut services = BTreeSet::<Text>::new();
     for host in cx.services.providers() {
         let new = host.instances_where(|entry| !services.contains(entry.definition.service()));
         let unseen: Vec<Text> =
@@ -218,12 +219,12 @@ fn unseen_services(cx: &Cx<'_>) -> Vec<Text> {
 
 /// A note for each service that hosts spell differently. Scripts may take them for two.
 pub(super) fn of_spellings(cx: &Cx<'_>) -> Vec<Problem> {
-    let mut services = SortedMap::<_, SortedMap<&str, &Text>>::new();
+    let mut services = BTreeMap::<_, BTreeMap<&str, &Text>>::new();
     let ambiguous = cx.services.counts().iter().filter(|count| count.has_several_spellings());
     for one in ambiguous.flat_map(|count| cx.services.named(count.name().0.as_bytes())) {
         one.service().entry(&mut services).entry(one.service().0).or_insert(&one.host().name);
     }
-    let note = |(name, spellings): (ServiceName<&str>, SortedMap<&str, &Text>)| {
+    let note = |(name, spellings): (ServiceName<&str>, BTreeMap<&str, &Text>)| {
         let all: Vec<Text> = spellings
             .iter()
             .map(|(name, host)| format!("'{name}' on {}", escape::line(host)).into())

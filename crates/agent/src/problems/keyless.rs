@@ -9,9 +9,9 @@ use crate::model::presence::Presence;
 use crate::model::problem::{Code, Dependency, Placed, Problem, Severity};
 use crate::model::remedy::{self, argument};
 use crate::text::escape;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::member::MemberHead;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// What the cluster says of such a member.
 pub(crate) const RUNS_WITHOUT_KEY: &str =
@@ -23,7 +23,7 @@ pub(super) fn problems(cx: &Cx<'_>) -> Vec<Problem> {
         return Vec::from_iter(of_keyless_host(cx));
     }
 
-    let addresses: SortedSet<IpAddr> = cx.node.keyless_peers().collect();
+    let addresses: BTreeSet<IpAddr> = cx.node.keyless_peers().collect();
     if addresses.is_empty() {
         return Vec::new();
     }
@@ -52,7 +52,7 @@ fn note(member: &[u8]) -> Problem {
 
 /// Makes those notes the reason and the remedy of the hosts' failures.
 pub(super) fn merge(found: &mut Vec<Placed>) {
-    let mut notes = SortedMap::new();
+    let mut notes = BTreeMap::new();
     for (_, note) in
         found.extract_if(.., |(_, problem)| problem.code == Code::KeyMissing && !problem.is_fault())
     {

@@ -3,6 +3,8 @@
 //! Each host reports what it has seen, also that a request passes: only that proves a repair. Invariant: however many hosts
 //! check a site, it has either one problem, or one for each failing host of its duty.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::reports::gathered::Gathered;
 use super::site_failure;
 use crate::config::entry::check::Method;
@@ -19,11 +21,10 @@ use crate::text::escape;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::response::StatusItem;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Whether each request passes for all hosts that send it.
 #[derive(Debug, Default)]
-pub(crate) struct Results(SortedMap<SiteRequest, bool>);
+pub(crate) struct Results(BTreeMap<SiteRequest, bool>);
 
 /// What the checks of this host have found.
 pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
@@ -106,8 +107,8 @@ fn failure(code: Code, place: &str, verdict: Verdict<'_>, remedy: Remedy, cx: &C
 
 /// Replaces what the observers have reported by one problem for each site, or for each of its hosts.
 pub(super) fn merge(found: &mut Vec<Placed>, cx: &Cx<'_>) {
-    let mut of_sites = SortedMap::<String, Problem>::new();
-    let mut of_hosts = SortedMap::<(String, Text), Problem>::new();
+    let mut of_sites = BTreeMap::<String, Problem>::new();
+    let mut of_hosts = BTreeMap::<(String, Text), Problem>::new();
     let is_of_site =
         |(_, problem): &mut Placed| matches!(problem.code, Code::SiteDown | Code::SiteHostFailing);
     for (_, problem) in found.extract_if(.., is_of_site) {
@@ -119,7 +120,7 @@ pub(super) fn merge(found: &mut Vec<Placed>, cx: &Cx<'_>) {
     }
 
     // The duty's own check may have noticed the same, and a drain may have begun since the report.
-    let lost_standbys: SortedSet<&Text> = found
+    let lost_standbys: BTreeSet<&Text> = found
         .iter()
         .filter(|(_, problem)| problem.code == Code::DutyNoStandby)
         .map(|(host, _)| host)
@@ -174,7 +175,7 @@ pub(crate) fn kept(report: &HostReport) -> Vec<(String, String, String)> {
 
 impl Results {
     pub(crate) fn new(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Results {
-        let mut all = SortedMap::new();
+        let mut all = BTreeMap::new();
         for (_, SiteResult { request, is_up }) in observations(gathered, view, cx) {
             *all.entry(request).or_insert(true) &= is_up;
         }
@@ -189,7 +190,7 @@ impl Results {
 
     /// A line for each site that answers, with the hosts that answer too. It shows that the checks run.
     pub(crate) fn items(&self) -> Vec<StatusItem> {
-        let mut sites = SortedMap::<&str, Vec<Text>>::new();
+        let mut sites = BTreeMap::<&str, Vec<Text>>::new();
         for (SiteRequest { site, host }, _) in self.0.iter().filter(|(_, is_up)| **is_up) {
             match host {
                 None => _ = sites.insert(site, Vec::new()),

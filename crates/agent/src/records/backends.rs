@@ -3,6 +3,8 @@
 //! `problems/host/backends.rs` makes the problems. Invariants: a result changes nothing but reports. A backend is running, or
 //! is in exactly one queue. Connections begin at a bounded rate, however many backends there are or fail.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Input;
 use super::sites::serving_member;
 use crate::config::entry::check::{CheckRule, CheckTarget, Method, Url};
@@ -19,17 +21,16 @@ use crate::model::mysql;
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct Backends {
-    all: SortedMap<Backend, State>,
+    all: BTreeMap<Backend, State>,
     /// The version of the files' listings that `all` follows.
     version: u64,
     /// The backends that have begun to fail. They go first, so that a long round does not delay a warning.
-    retries: SortedSet<(Instant, Backend)>,
+    retries: BTreeSet<(Instant, Backend)>,
     /// All others that are not running.
-    queue: SortedSet<(Instant, Backend)>,
+    queue: BTreeSet<(Instant, Backend)>,
     running: Vec<Attempt>,
     /// The earliest time of the next connection.
     paused_until: Instant,
@@ -86,7 +87,7 @@ impl Backends {
     }
 
     /// The backends that should answer, and have failed all retries.
-    pub(crate) fn unreachable(&self, cx: &Cx<'_>) -> SortedMap<&Backend, &Failure> {
+    pub(crate) fn unreachable(&self, cx: &Cx<'_>) -> BTreeMap<&Backend, &Failure> {
         let failing = self.all.iter().filter(|(backend, state)| state.is_down() && is_expected(backend, cx));
         failing.filter_map(|(backend, state)| Some((backend, state.failure.as_ref()?))).collect()
     }
@@ -99,7 +100,7 @@ impl Backends {
     /// A backend that stays listed keeps its results and its turn. A new one is due at once.
     fn follow(&mut self, files: Report<'_>, now: Instant) {
         self.version = files.backends_version();
-        let listed: SortedSet<&Backend> = files.backends().flat_map(|(_, backends)| backends).collect();
+        let listed: BTreeSet<&Backend> = files.backends().flat_map(|(_, backends)| backends).collect();
 
         self.all.retain(|backend, _| listed.contains(&backend));
         self.retries.retain(|(_, backend)| listed.contains(&backend));

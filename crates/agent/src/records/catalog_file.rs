@@ -15,12 +15,12 @@ use crate::limits::{CATALOG_RESTAMPED, CATALOG_WRITE_DELAY};
 use crate::model::records;
 use crate::model::service::Provider;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use villein_core::catalog::List;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::response::Member;
-use villein_sorted::SortedSet;
 
 /// First bytes of the file. For each host, its name, its address, and the version and instances of its list follow in postcard.
 const MAGIC: &[u8] = b"villein catalog 1\n";
@@ -47,7 +47,7 @@ pub(crate) struct CatalogFile {
     /// Whether a power loss could drop what was appended.
     has_volatile_tail: bool,
     /// The hosts whose versions or marks have changed. That causes no event, and waits for the next write.
-    restamped: SortedSet<Text>,
+    restamped: BTreeSet<Text>,
     /// Whether they have become too many, so that the next write must be complete.
     has_lost_track: bool,
 }
@@ -94,7 +94,7 @@ impl CatalogFile {
         }
     }
 
-    pub(crate) fn on_restamped(&mut self, hosts: SortedSet<Text>) {
+    pub(crate) fn on_restamped(&mut self, hosts: BTreeSet<Text>) {
         self.restamped.extend(hosts);
         if self.restamped.len() > CATALOG_RESTAMPED {
             self.restamped.clear();
@@ -196,7 +196,7 @@ fn stamp_entry<'a>(file: FileKey, cx: &Cx<'_>) -> Option<Entry<Cow<'a, Text>, Co
 
 /// The entries of these hosts.
 fn entries<'a>(
-    hosts: &'a SortedSet<Text>,
+    hosts: &'a BTreeSet<Text>,
     events: &'a ServiceEvents,
     cx: &Cx<'_>,
 ) -> Vec<Entry<Cow<'a, Text>, Cow<'a, List>>> {

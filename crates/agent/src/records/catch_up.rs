@@ -13,11 +13,11 @@ use crate::cx::{Cx, host_records};
 use crate::io::{FileContents, FileId};
 use crate::model::service::{Provider, SERVICES};
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::member::{Event, Member, MemberEventKind, MemberHead, Status, Tags, Versions, WireAddr};
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// First bytes of the file. The members follow in postcard.
 const MAGIC: &[u8] = b"villein members 1\n";
@@ -28,18 +28,18 @@ pub(crate) struct CatchUp {
     /// Whether handlers know of a change that the file lacks.
     is_outdated: bool,
     /// The members whose entries in the file may be outdated.
-    changed: SortedSet<Text>,
+    changed: BTreeSet<Text>,
     /// Whether one of them has joined. If a power loss undid that, handlers would miss its departure.
     has_arrival: bool,
     written: Written,
     has_appended: bool,
     /// Members as listeners knew them before the start, until they are compared.
-    inherited: SortedMap<Text, (Member, Audience)>,
+    inherited: BTreeMap<Text, (Member, Audience)>,
     /// Members that this agent has reported, while any are inherited.
-    reported: SortedSet<Text>,
+    reported: BTreeSet<Text>,
     /// Members whose events are still being coalesced. The file has them as alive, so
     /// that the next agent reports a departure that this one did not get to.
-    unreported: SortedMap<Text, Member>,
+    unreported: BTreeMap<Text, Member>,
     /// State of the node at the last comparison.
     compared: Option<(u64, usize, usize, bool)>,
 }
@@ -173,7 +173,7 @@ impl CatchUp {
                     && !MemberHead::named(node, name).is_some_and(|member| member.status.is_here())
         };
         let mut missed: Vec<((MemberEventKind, Audience), Vec<Member>)> = Vec::new();
-        for (name, (before, audience)) in self.inherited.take_if(is_decided) {
+        for (name, (before, audience)) in self.inherited.extract_if(.., is_decided).collect::<Vec<_>>() {
             self.is_outdated = true;
             self.touch(&name);
 
@@ -247,7 +247,7 @@ impl CatchUp {
         StateFile::Members.write(host_records::whole(MAGIC, &self.entries(&hosts, events, cx)), cx);
     }
 
-    fn entries(&self, hosts: &SortedSet<Text>, events: &ServiceEvents, cx: &Cx<'_>) -> Vec<Stored> {
+    fn entries(&self, hosts: &BTreeSet<Text>, events: &ServiceEvents, cx: &Cx<'_>) -> Vec<Stored> {
         hosts.iter().filter_map(|name| self.as_reported(name, events, cx)).map(Stored::from).collect()
     }
 

@@ -4,6 +4,8 @@
 //!
 //! Both are kept in `SNAPSHOT.departures`. Invariant: a restart neither clears an entry nor renews it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Input;
 use super::late_departures::{LateDepartures, Testimonies, Verdict};
 use super::own_services::OwnServices;
@@ -27,7 +29,6 @@ use villein_core::member::{Event, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_core::wire::native;
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// First bytes of the file. A [`Saved`] follows in postcard, since 0.8 its [`LastHosts`], and since 0.9 its [`Retirements`] and
 /// the names of this host's services. Earlier releases ignore those parts.
@@ -35,12 +36,12 @@ const MAGIC: &[u8] = b"villein departures 1\n";
 
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
-    services: SortedMap<ServiceName, Departure>,
+    services: BTreeMap<ServiceName, Departure>,
     /// The services that may have no instance left, and for which no marker has been seen.
-    unexplained: SortedSet<ServiceName>,
+    unexplained: BTreeSet<ServiceName>,
     next_search: Instant,
     /// When each host was removed or, with `true`, has returned after that.
-    hosts: SortedMap<Text, (Moment, bool)>,
+    hosts: BTreeMap<Text, (Moment, bool)>,
     /// When this agent will have been in contact with its cluster for [`SERVICE_MISSED`], apart from short gaps.
     established_at: Instant,
     /// The start of the present gap.
@@ -212,7 +213,7 @@ impl Departures {
 
     /// A service that has other instances needs no question until the next one goes.
     fn ask_about_unconfirmed(&mut self, cx: &mut Cx<'_>) {
-        let (mut services, mut hosts) = (Vec::new(), SortedSet::new());
+        let (mut services, mut hosts) = (Vec::new(), BTreeSet::new());
         let mut is_postponed = false;
         for (name, departure) in &self.services {
             if !departure.is_unconfirmed || cx.services.providers_of(name.0.as_bytes()).next().is_some() {
@@ -313,7 +314,7 @@ impl Departures {
             (self.established_at, self.out_of_contact) = (cx.clock.now, Some(moment(0)));
             self.late.on_resumed();
         }
-        let mut last_hosts: SortedMap<String, Vec<Text>> = last_hosts.into_iter().collect();
+        let mut last_hosts: BTreeMap<String, Vec<Text>> = last_hosts.into_iter().collect();
         for (name, age) in saved.departed {
             let at = moment(age);
             let hosts = last_hosts.remove(&name).into_iter().flatten().map(|host| (host, at)).collect();
@@ -444,10 +445,10 @@ pub(crate) fn seconds(age: Duration) -> u32 {
 }
 
 /// Trims a map that is over its limit. It frees an eighth, so that a burst does not sort the map for every entry.
-fn keep_newest<K: Ord, V: Ord>(map: &mut SortedMap<K, V>, limit: usize) {
+fn keep_newest<K: Ord, V: Ord>(map: &mut BTreeMap<K, V>, limit: usize) {
     if map.len() > limit {
         let mut entries = Vec::from_iter(std::mem::take(map));
-        entries.stable_sort_by(|(_, one), (_, other)| other.cmp(one));
+        entries.sort_by(|(_, one), (_, other)| other.cmp(one));
         map.extend(entries.into_iter().take(limit - limit / 8));
     }
 }

@@ -10,12 +10,11 @@ use crate::model::moment::Moment;
 use crate::model::out_of_service::{OutOfService, Reason};
 use crate::model::service::{Instance, State, changes};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use villein_core::member::{Absence, Event, Member, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct History {
@@ -28,7 +27,7 @@ pub(crate) struct History {
     /// Why members are out of service, as last seen.
     out: BTreeMap<Text, Text>,
     /// Members whose next update is recorded already, as a change of services.
-    explained: SortedSet<Text>,
+    explained: BTreeSet<Text>,
     /// Time at which this agent met its first other member.
     met: Option<Instant>,
     /// Since when this agent has followed its cluster without an interruption.
@@ -69,7 +68,7 @@ impl Before {
 
 /// A snapshot of the changes that affect instances, by host. The newest of each host come first.
 #[derive(Debug, Default)]
-pub(crate) struct InstanceChanges(SortedMap<Text, Vec<Arc<Change>>>);
+pub(crate) struct InstanceChanges(BTreeMap<Text, Vec<Arc<Change>>>);
 
 impl InstanceChanges {
     /// When an instance last changed, by itself or with its host.
@@ -321,7 +320,7 @@ impl History {
 
     /// The changes of the last day that affect instances of services.
     pub(crate) fn instance_changes(&self, now: Instant) -> InstanceChanges {
-        let mut by_host = SortedMap::<_, Vec<_>>::new();
+        let mut by_host = BTreeMap::<_, Vec<_>>::new();
         for change in self.shared(now) {
             if !matches!(change.what, ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Tags) {
                 by_host.entry(change.name.clone()).or_default().push(change.clone());

@@ -9,13 +9,12 @@ use crate::model::peer::Observation;
 use crate::model::problem::listed;
 use crate::text::time::span;
 use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use villein_core::member::Absence;
 use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Something that an agent saw of a member, or heard of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,9 +30,9 @@ pub(crate) struct Trace {
 pub(crate) struct Journal {
     /// Name of this node.
     me: Text,
-    members: SortedMap<Text, Record>,
+    members: BTreeMap<Text, Record>,
     /// Time of the last packet from each address.
-    heard: SortedMap<SocketAddr, Instant>,
+    heard: BTreeMap<SocketAddr, Instant>,
 }
 
 /// Traces of one member.
@@ -110,8 +109,8 @@ impl Record {
 
     /// Nodes that alone suspected this member although others reached it: it was there again without having failed, or so
     /// soon that its agent cannot have been restarted.
-    fn wrong_accusers(&self) -> SortedSet<&Text> {
-        let (mut wrong, mut accusers, mut failed) = (SortedSet::new(), SortedSet::new(), None);
+    fn wrong_accusers(&self) -> BTreeSet<&Text> {
+        let (mut wrong, mut accusers, mut failed) = (BTreeSet::new(), BTreeSet::new(), None);
         for Trace { at, by, what } in &self.traces {
             match what {
                 Observation::Back => {
@@ -131,7 +130,7 @@ impl Record {
         wrong
     }
 
-    fn accusers(&self) -> SortedSet<&Text> {
+    fn accusers(&self) -> BTreeSet<&Text> {
         let accuses =
             |what| matches!(what, Observation::Accused | Observation::Silent | Observation::Refusing);
         self.traces.iter().filter(|trace| accuses(trace.what)).map(|trace| &trace.by).collect()
@@ -151,7 +150,7 @@ pub(crate) struct Outlier {
 
 impl Journal {
     pub(crate) fn new(me: Text) -> Journal {
-        Journal { me, members: SortedMap::new(), heard: SortedMap::new() }
+        Journal { me, members: BTreeMap::new(), heard: BTreeMap::new() }
     }
 
     /// Records that a packet came from this address.
@@ -296,7 +295,7 @@ impl Journal {
     pub(crate) fn evidence(&self, node: &[u8]) -> String {
         let open = || self.members.get(node).into_iter().flat_map(Record::open);
         let accuses = |trace: &&Trace| trace.what.accuses() && trace.what != Observation::Told;
-        let accusers: SortedSet<Text> = open().filter(accuses).map(|trace| trace.by.clone()).collect();
+        let accusers: BTreeSet<Text> = open().filter(accuses).map(|trace| trace.by.clone()).collect();
         match () {
             () if open().any(|trace| trace.what == Observation::Refusing) => {
                 "the host is up, but its gossip port is closed".to_owned()
@@ -309,13 +308,13 @@ impl Journal {
     /// Members of which at least `many` others were suspected although they were there, or that at least `many` suspected.
     pub(crate) fn outliers(&self, many: usize, now: Instant) -> Vec<Outlier> {
         let recent = || self.members.iter().filter(|(_, record)| record.is_recent(now));
-        let mut accused: SortedMap<&Text, Vec<Text>> = SortedMap::new();
+        let mut accused: BTreeMap<&Text, Vec<Text>> = BTreeMap::new();
         for (node, record) in recent() {
             for accuser in record.wrong_accusers() {
                 accused.entry(accuser).or_default().push(node.clone());
             }
         }
-        let names: SortedSet<&Text> = accused.keys().copied().chain(recent().map(|(name, _)| name)).collect();
+        let names: BTreeSet<&Text> = accused.keys().copied().chain(recent().map(|(name, _)| name)).collect();
         let all = names.into_iter().map(|node| Outlier {
             node: node.clone(),
             accused: accused.get(node).filter(|nodes| nodes.len() >= many).cloned().unwrap_or_default(),

@@ -5,6 +5,8 @@
 //!
 //! Invariant: a departure is dropped only on the word of an agent that would know of it. Without an answer it counts.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
@@ -16,7 +18,6 @@ use crate::model::service::ServiceName;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug)]
 pub(super) struct LateDepartures {
@@ -32,11 +33,11 @@ pub(super) struct LateDepartures {
 }
 
 /// The answers of other agents, by their names.
-pub(super) struct Testimonies(SortedMap<Text, Testimony>);
+pub(super) struct Testimonies(BTreeMap<Text, Testimony>);
 
 struct Testimony {
     /// The age of each of its departures, in seconds.
-    departed: SortedMap<ServiceName, u32>,
+    departed: BTreeMap<ServiceName, u32>,
     memory: DepartureMemory,
 }
 
@@ -96,7 +97,7 @@ impl LateDepartures {
     }
 
     /// Asks about these services: the hosts that have lost their instances, and a few other members.
-    pub(super) fn ask(&mut self, services: Vec<ServiceName>, hosts: SortedSet<&Text>, cx: &mut Cx<'_>) {
+    pub(super) fn ask(&mut self, services: Vec<ServiceName>, hosts: BTreeSet<&Text>, cx: &mut Cx<'_>) {
         self.ask_at = None;
         if services.is_empty() {
             return;
@@ -108,11 +109,11 @@ impl LateDepartures {
                 && member.versions.is_agent()
                 && Presence::of_member(*member, cx.node) == Presence::Running
         });
-        let running: SortedSet<&[u8]> = running.map(|member| member.name).collect();
+        let running: BTreeSet<&[u8]> = running.map(|member| member.name).collect();
 
         // Each agent begins after its own name, so that a cluster that boots as a whole spreads its questions.
         let (earlier, later): (Vec<&[u8]>, Vec<&[u8]>) = running.iter().partition(|name| **name < own);
-        let mut chosen: SortedSet<&[u8]> = later.into_iter().chain(earlier).take(OUTAGE_WITNESSES).collect();
+        let mut chosen: BTreeSet<&[u8]> = later.into_iter().chain(earlier).take(OUTAGE_WITNESSES).collect();
         let hosts = hosts.into_iter().map(Text::as_bytes).filter(|host| running.contains(host));
         chosen.extend(hosts.take(OUTAGE_WITNESSES));
 
@@ -132,7 +133,7 @@ impl LateDepartures {
 
 impl Testimonies {
     pub(super) fn read(answers: &Answers) -> Testimonies {
-        let mut all = SortedMap::new();
+        let mut all = BTreeMap::new();
         for (name, answer) in answers {
             let Ok(body) = answer else { continue };
             let Some(PeerMessage::Outages(outages)) = PeerMessage::decode(body) else { continue };

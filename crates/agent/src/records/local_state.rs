@@ -1,5 +1,7 @@
 //! Facts about this host that belong to no feature: its listeners, its last reload, and the files that it cannot write.
 
+use std::collections::BTreeMap;
+
 use super::Input;
 use super::config::ConfigState;
 use super::tls::TlsListeners;
@@ -10,7 +12,6 @@ use crate::model::remedy;
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::{Instant, earliest};
-use villein_sorted::SortedMap;
 
 pub(crate) const OLD_KEY: &str =
     "the configured encrypt_key is not the cluster's primary key, so a new host could not join with it";
@@ -19,14 +20,14 @@ pub(crate) const OLD_KEY: &str =
 #[derive(Debug, Default)]
 pub(crate) struct LocalState {
     /// The driver's error for each HTTP or DNS address that it could not bind.
-    pub(crate) bind_errors: SortedMap<String, String>,
+    pub(crate) bind_errors: BTreeMap<String, String>,
     /// Whether the log has said that the cluster no longer uses the configured key.
     has_logged_old_key: bool,
     pub(crate) config: ConfigState,
     pub(crate) tls: TlsListeners,
     /// The generated files that cannot be written, with the errors. An attempt to write one would reveal that only at the
     /// next change, which is when it matters.
-    pub(crate) unwritable: SortedMap<String, String>,
+    pub(crate) unwritable: BTreeMap<String, String>,
     /// Time at which they are tested again.
     next_test: Option<Instant>,
 }

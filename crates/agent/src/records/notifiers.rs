@@ -1,5 +1,7 @@
 //! Which hosts run the handlers of `problem`. Every host derives the same from the catalog, so that needs no quorum.
 
+use std::collections::BTreeSet;
+
 use crate::cx::Cx;
 use crate::limits::ALERT_HOSTS;
 use crate::model::marker::Marker;
@@ -8,14 +10,13 @@ use crate::model::service::Provider;
 use crate::model::service::changes::Change;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
-use villein_sorted::{SortedSet, StableSort};
 
 /// The hosts that have the same handlers as this one, whatever their status.
 #[derive(Debug, Default)]
 pub(crate) struct Candidates {
     /// The marker in their lists; `None` if this host has no handler.
     marker: Option<Marker>,
-    hosts: SortedSet<Text>,
+    hosts: BTreeSet<Text>,
 }
 
 impl Candidates {
@@ -53,7 +54,7 @@ impl Candidates {
 
         let mut names: Vec<Text> =
             live.take(ALERT_HOSTS).map(|member| member.name).chain([own]).map(Text::from).collect();
-        names.stable_sort();
+        names.sort();
         names.truncate(ALERT_HOSTS);
         names
     }

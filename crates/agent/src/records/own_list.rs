@@ -3,13 +3,14 @@
 //! Invariant: no instance gives way to a marker. Releases up to 0.7 refuse a longer list, so a marker without room is left out,
 //! and `status` names it.
 
+use std::collections::BTreeSet;
+
 use crate::cx::Cx;
 use crate::cx::effect::ListPart;
 use crate::model::https;
 use crate::model::marker::Marker;
 use crate::model::service::ServiceName;
 use villein_core::catalog::{Instance, List, Size};
-use villein_sorted::SortedSet;
 
 #[derive(Debug, Default)]
 pub(crate) struct OwnList {
@@ -105,7 +106,7 @@ impl OwnList {
 }
 
 /// They follow the settings and not the certificates, so a missing certificate never sends Prometheus to plain HTTP.
-fn https_ports(cx: &Cx<'_>) -> SortedSet<u16> {
+fn https_ports(cx: &Cx<'_>) -> BTreeSet<u16> {
     let listeners = cx.settings.dynamic.tls.iter();
     listeners.filter_map(|tls| https::port_at(&tls.address, cx.node.local_member().addr.ip())).collect()
 }

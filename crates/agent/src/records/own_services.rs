@@ -3,12 +3,13 @@
 //!
 //! Invariant: a file that has the names is rewritten when a service is added. Without them, this host denies no loss.
 
+use std::collections::BTreeSet;
+
 use crate::cx::Cx;
 use crate::model::presence::Presence;
 use crate::model::service::ServiceName;
-use villein_sorted::SortedSet;
 
-type Names = SortedSet<ServiceName>;
+type Names = BTreeSet<ServiceName>;
 
 #[derive(Debug, Default)]
 pub(super) struct OwnServices {

@@ -10,18 +10,18 @@ use crate::limits::CATALOG_REPORTED;
 use crate::model::https;
 use crate::model::service::changes::Change;
 use crate::model::service::{Instance, Provider, Services, State};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 #[derive(Debug, Default)]
 pub(crate) struct ServiceEvents {
     /// The hosts as this run has last reported them. At rest, these are the view's own.
-    reported: SortedMap<Text, Arc<Provider>>,
+    reported: BTreeMap<Text, Arc<Provider>>,
     /// What earlier runs have reported of each host, by the files that store it.
-    inherited: SortedMap<Text, Vec<(Provider, Audience)>>,
+    inherited: BTreeMap<Text, Vec<(Provider, Audience)>>,
     /// The hosts that may differ from that.
-    backlog: SortedSet<Text>,
+    backlog: BTreeSet<Text>,
     /// Whether the view has been ready at some time. A later partition does not stop events.
     is_ready: bool,
     /// Whether an earlier run has stored any instance.
@@ -47,7 +47,7 @@ impl Unsaved {
 
 #[derive(Debug, Default)]
 pub(crate) struct UnsavedHosts {
-    pub(crate) names: SortedSet<Text>,
+    pub(crate) names: BTreeSet<Text>,
     /// Whether an instance is new. If a power loss dropped it from the file, a handler would never hear that it is gone.
     pub(super) has_arrival: bool,
     pub(super) has_drain: bool,
@@ -92,7 +92,7 @@ impl ServiceEvents {
             let all = self.inherited.entry(host.member.name.clone()).or_default();
             all.push((host, audience));
             // An instance that is gone is reported from the first that has it, and only a list has its ID.
-            all.stable_sort_by_key(|(host, audience)| (host.list().is_none(), *audience != Audience::All));
+            all.sort_by_key(|(host, audience)| (host.list().is_none(), *audience != Audience::All));
         }
     }
 

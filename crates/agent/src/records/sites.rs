@@ -16,12 +16,12 @@ use crate::limits::{CHECK_FLAPPING, SITE_HOSTS};
 use crate::model::out_of_service;
 use crate::model::presence::Presence;
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::member::Member;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(crate) struct Sites {
@@ -37,7 +37,7 @@ pub(crate) struct Site {
     /// The request to the URL as it is written.
     address: Target,
     /// The requests to the hosts of its duty.
-    hosts: SortedMap<Text, Target>,
+    hosts: BTreeMap<Text, Target>,
 }
 
 /// The results of one request.
@@ -143,7 +143,7 @@ impl Sites {
 
 impl Site {
     fn new(check: SiteCheck, now: Instant) -> Site {
-        Site { check, next_round: now, address: Target::default(), hosts: SortedMap::new() }
+        Site { check, next_round: now, address: Target::default(), hosts: BTreeMap::new() }
     }
 
     pub(crate) fn name(&self) -> &str {

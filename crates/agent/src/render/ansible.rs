@@ -3,13 +3,14 @@
 //! Ansible evaluates braces in variables as templates, which can run commands. So a tag with such braces becomes no
 //! variable. Patterns in names of hosts have a meaning too, so only plain names are written.
 
+use std::collections::BTreeMap;
+
 use super::{Contents, json};
 use crate::model::host::Host;
 use crate::model::out_of_service;
 use crate::text::escape;
 use serde_json::{Map, Value, json as value};
 use villein_core::member::is_plain_name;
-use villein_sorted::SortedMap;
 
 /// Beginnings of expressions, statements and comments in templates.
 const TEMPLATE: [&str; 3] = ["{{", "{%", "{#"];
@@ -17,7 +18,7 @@ const TEMPLATE: [&str; 3] = ["{{", "{%", "{#"];
 /// Writes the inventory.
 pub(super) fn render(members: &[Host]) -> Contents {
     let mut contents = Contents::default();
-    let (mut hosts, mut groups) = (Map::new(), SortedMap::<String, Map<String, Value>>::new());
+    let (mut hosts, mut groups) = (Map::new(), BTreeMap::<String, Map<String, Value>>::new());
     for host in members {
         let name = host.name();
         let Some(ip) = host.ip().filter(|_| !name.is_empty() && is_plain_name(name.as_bytes())) else {

@@ -1,12 +1,12 @@
 //! Templates that files get from memory in place of the disk: the ones that a reload has previewed, or has replaced.
 
 use super::template::Template;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use villein_sorted::SortedMap;
 
 /// Templates by the paths of their generated files.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct GivenTemplates(SortedMap<PathBuf, GivenTemplate>);
+pub(crate) struct GivenTemplates(BTreeMap<PathBuf, GivenTemplate>);
 
 #[derive(Clone, Debug)]
 pub(crate) struct GivenTemplate {

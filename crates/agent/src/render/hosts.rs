@@ -8,10 +8,10 @@
 use super::Contents;
 use crate::model::host::Host;
 use crate::text::{encoding, escape};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::ops::Range;
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// Lines around the block. A colon and a text for people may follow.
 const BEGIN: &str = "# BEGIN villein";
@@ -33,7 +33,7 @@ pub(super) fn render(members: &[Host], domain: Option<&str>, file: &[u8]) -> Res
     let mut lines = format!("{BEGIN}: members of the cluster; the agent rewrites this block\n");
     let mut contents = Contents::default();
     let has_capitals = |host: &Host| host.member.name.iter().any(u8::is_ascii_uppercase);
-    let mut given = SortedSet::new();
+    let mut given = BTreeSet::new();
     let mut written = Vec::new();
     for host in by_right(members) {
         if !given.insert(host.member.name.to_ascii_lowercase()) {
@@ -50,7 +50,7 @@ pub(super) fn render(members: &[Host], domain: Option<&str>, file: &[u8]) -> Res
     }
     contents.members = written.len();
     // A line stays where it is when its host comes or goes.
-    written.stable_sort();
+    written.sort();
     lines.extend(written.into_iter().map(|(_, line)| line));
     writeln!(lines, "{END}").expect("a String takes everything");
     let is_first = before.len() == encoding::mark_length(before);
@@ -63,10 +63,10 @@ pub(super) fn render(members: &[Host], domain: Option<&str>, file: &[u8]) -> Res
 /// address of a host that is gone may belong to another one by now; then it is left out.
 fn by_right(members: &[Host]) -> Vec<&Host> {
     let is_gone = |host: &Host| matches!(&*host.member.status, b"failed" | b"left");
-    let live: SortedSet<_> = members.iter().filter(|host| !is_gone(host)).filter_map(Host::ip).collect();
+    let live: BTreeSet<_> = members.iter().filter(|host| !is_gone(host)).filter_map(Host::ip).collect();
     let is_there = |host: &&Host| !is_gone(host) || host.ip().is_none_or(|ip| !live.contains(&ip));
     let mut members: Vec<&Host> = members.iter().filter(is_there).collect();
-    members.stable_sort_by_key(|host| (is_gone(host), host.member.name.iter().any(u8::is_ascii_uppercase)));
+    members.sort_by_cached_key(|host| (is_gone(host), host.member.name.iter().any(u8::is_ascii_uppercase)));
     members
 }
 
@@ -74,7 +74,7 @@ fn by_right(members: &[Host]) -> Vec<&Host> {
 fn line(
     host: &Host,
     domain: Option<&str>,
-    taken: &mut SortedSet<String>,
+    taken: &mut BTreeSet<String>,
 ) -> Result<Option<String>, &'static str> {
     let ip = host.ip().ok_or("has no address")?;
     let mut names = names_of(host, domain)?;
@@ -186,11 +186,11 @@ fn is_mark(line: &[u8], mark: &str) -> bool {
 }
 
 /// Names with their addresses.
-type Entries = SortedMap<String, Vec<IpAddr>>;
+type Entries = BTreeMap<String, Vec<IpAddr>>;
 
 /// The names of members that these parts of a hosts file define. There may be a million others.
 fn entries_in(parts: [&[u8]; 2], members: &[Host], domain: Option<&str>) -> Entries {
-    let wanted: SortedSet<String> =
+    let wanted: BTreeSet<String> =
         members.iter().flat_map(|host| names_of(host, domain).unwrap_or_default()).collect();
     let mut entries = Entries::new();
     for part in parts {

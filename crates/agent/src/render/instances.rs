@@ -4,11 +4,11 @@ use crate::model::problem::Code;
 use crate::model::service::{Health, Instance};
 use crate::text::gojson::text;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_rpc::response::StatusFault;
-use villein_sorted::SortedMap;
 
 /// One instance of a service, as a listing shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Row {
 
 /// Why checks fail, by host and instance. Only the host of a check knows that, and reports it as a problem.
 #[derive(Debug, Default)]
-pub struct Reasons(SortedMap<(Text, Text), Text>);
+pub struct Reasons(BTreeMap<(Text, Text), Text>);
 
 impl Reasons {
     /// Takes them from the problems of the cluster's status.

@@ -5,6 +5,8 @@
 //!
 //! Invariant: an instance that is drained, or whose host has left or shuts down, is never kept.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::selector::{Choice, Chosen};
 use super::{Form, record};
 use crate::model::host::Host;
@@ -13,7 +15,6 @@ use crate::model::records::status;
 use crate::model::service::{Instance, ServiceName, Services, State};
 use villein_core::member::Status;
 use villein_rpc::response::Member;
-use villein_sorted::{SortedMap, SortedSet};
 use villein_template::Names;
 
 /// The instances to keep, of the file's own service and those with these names. They look as if they were in service.
@@ -24,9 +25,9 @@ pub(crate) fn instances(
     chosen: &Chosen,
     members: &[Member],
     services: &Services,
-) -> SortedMap<ServiceName, Vec<Host>> {
+) -> BTreeMap<ServiceName, Vec<Host>> {
     let in_service = chosen.services.iter().filter(|(_, host)| host.takes_work());
-    let mut served: SortedSet<_> = in_service.map(|(name, _)| ServiceName(name.as_bytes())).collect();
+    let mut served: BTreeSet<_> = in_service.map(|(name, _)| ServiceName(name.as_bytes())).collect();
     if chosen.members.iter().any(Host::takes_work) {
         served.extend(choice.service().map(|name| ServiceName(&**name)));
     }
@@ -39,12 +40,12 @@ pub(crate) fn instances(
     };
     let is_own_down = choice.service().is_some_and(|own| is_down(&own.to_string()));
     if !is_own_down && names.listed().is_some_and(|mut names| !names.any(is_down)) {
-        return SortedMap::new();
+        return BTreeMap::new();
     }
 
     let is_alive = |member: &Member| status(member) == Status::Alive;
-    let taken: SortedSet<_> = members.iter().filter(|member| is_alive(member)).map(Member::ip).collect();
-    let mut kept = SortedMap::<ServiceName, Vec<Host>>::new();
+    let taken: BTreeSet<_> = members.iter().filter(|member| is_alive(member)).map(Member::ip).collect();
+    let mut kept = BTreeMap::<ServiceName, Vec<Host>>::new();
     for member in members {
         let has_failed = status(member) == Status::Failed && !taken.contains(&member.ip());
         if !(is_alive(member) || has_failed) || !is_out_only_for_checks(member) {
@@ -76,7 +77,7 @@ fn is_out_only_for_checks(member: &Member) -> bool {
 }
 
 /// Adds kept instances to the lists of their services. Templates do not see the other entries there.
-pub(crate) fn add(choice: &Choice, chosen: &mut Chosen, kept: &SortedMap<ServiceName, Vec<Host>>) {
+pub(crate) fn add(choice: &Choice, chosen: &mut Chosen, kept: &BTreeMap<ServiceName, Vec<Host>>) {
     for (ServiceName(name), hosts) in kept {
         if choice.is_for(name) {
             chosen.members.clone_from(hosts);

@@ -4,19 +4,19 @@
 //!
 //! Invariant: a part of a longer address, name or number never counts, such as `10.0.0.1:80` in `10.0.0.11:8080`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// What one text mentions.
 #[derive(Debug, Default)]
 pub struct Mentions {
     /// Written as `ADDRESS:PORT`.
-    sockets: SortedMap<IpAddr, SortedSet<u16>>,
+    sockets: BTreeMap<IpAddr, BTreeSet<u16>>,
     /// Written as `NAME:PORT`. Each name is in lower case, once whole and once without its domain.
-    names: SortedSet<(String, u16)>,
+    names: BTreeSet<(String, u16)>,
     /// Written apart, as in YAML.
-    addresses: SortedSet<IpAddr>,
-    ports: SortedSet<u16>,
+    addresses: BTreeSet<IpAddr>,
+    ports: BTreeSet<u16>,
 }
 
 impl Mentions {

@@ -5,10 +5,10 @@ use super::{Contents, OWN_PORT, json};
 use crate::model::host::Host;
 use crate::model::tags::is_reserved;
 use serde_json::{Map, Value};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_core::text::Text;
 use villein_rpc::instances::HttpsListener;
-use villein_sorted::{SortedSet, StableSort};
 
 /// Labels that Prometheus or this file gives a meaning of its own. A tag with such a name gets `tag_` before it, so that
 /// no member can pretend to be another target, and no tag hides a label that an alert selects by.
@@ -19,7 +19,7 @@ const INSTANCE_ID: &str = "instance_id";
 
 /// The members and addresses that serve HTTPS.
 #[derive(Debug)]
-pub(crate) struct HttpsTargets(SortedSet<(Text, Text)>);
+pub(crate) struct HttpsTargets(BTreeSet<(Text, Text)>);
 
 impl HttpsTargets {
     pub(crate) fn of(listeners: &[HttpsListener]) -> HttpsTargets {
@@ -36,7 +36,7 @@ pub(crate) fn render(members: &[Host], port: u16, https: &[HttpsListener]) -> Co
 
 /// Takes the groups of these members from what the file holds now. After an upgrade the agent does not know the tags of
 /// members that had failed before, and the labels of an alert must not change.
-pub(crate) fn keep(contents: &mut Contents, now: &[u8], names: &SortedSet<String>) {
+pub(crate) fn keep(contents: &mut Contents, now: &[u8], names: &BTreeSet<String>) {
     let groups = |bytes: &[u8]| serde_json::from_slice::<Vec<Value>>(bytes).unwrap_or_default();
     let name = |group: &Value| group["labels"]["name"].as_str().unwrap_or_default().to_owned();
     let mut kept = groups(now);
@@ -46,7 +46,7 @@ pub(crate) fn keep(contents: &mut Contents, now: &[u8], names: &SortedSet<String
         others.retain(|group| !kept.iter().any(|other| name(other) == name(group)));
         kept.extend(others);
         contents.members = kept.len();
-        kept.stable_sort_by_key(name);
+        kept.sort_by_key(name);
         contents.bytes = json(&Value::Array(kept));
     }
 }

@@ -6,12 +6,12 @@ use crate::model::host::Host;
 use crate::model::out_of_service::{self, Reason};
 use crate::model::records::status;
 use crate::model::service::{self, Health, Instance, Provider, ServiceName, Services};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Member;
-use villein_sorted::SortedSet;
 use villein_template::Names;
 
 /// Expressions that choose members, and the service that these must have.
@@ -99,7 +99,7 @@ impl Choice {
 /// The addresses of live members. Their metrics would be attributed to a failed target with the same address, even if they
 /// are not chosen themselves.
 #[derive(Debug)]
-pub(crate) struct LiveAddresses(SortedSet<Option<IpAddr>>);
+pub(crate) struct LiveAddresses(BTreeSet<Option<IpAddr>>);
 
 impl LiveAddresses {
     pub(crate) fn of(members: &[Member]) -> LiveAddresses {
@@ -181,7 +181,7 @@ pub(crate) fn choose_services(
     let only_counts = names.listed().is_some()
         && choice.service.is_none()
         && matches!(form, Form::Template(template) if !template.may_list_members());
-    let providers: Option<SortedSet<&Text>> = names.listed().map(|names| {
+    let providers: Option<BTreeSet<&Text>> = names.listed().map(|names| {
         names.flat_map(|name| services.providers_of(name.as_bytes())).map(|host| &host.member.name).collect()
     });
 

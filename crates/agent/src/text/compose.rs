@@ -2,7 +2,7 @@
 //!
 //! Invariant: output that this file does not understand never means that a container is up to date.
 
-use villein_sorted::SortedSet;
+use std::collections::BTreeSet;
 
 /// Precedes the text of a warning, unless Compose writes to a terminal.
 const WARNING: &str = "level=warning msg=";
@@ -11,11 +11,11 @@ const WARNING: &str = "level=warning msg=";
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct DryRun {
     /// The containers that it leaves running.
-    pub kept: SortedSet<String>,
+    pub kept: BTreeSet<String>,
     /// The containers that it recreates.
-    pub recreated: SortedSet<String>,
+    pub recreated: BTreeSet<String>,
     /// The networks and volumes that no longer match their definitions, as `network NAME`.
-    pub changed: SortedSet<String>,
+    pub changed: BTreeSet<String>,
 }
 
 impl DryRun {
@@ -75,9 +75,9 @@ mod tests {
         #[test]
         fn events_are_read_with_any_prefix(name in "[a-z0-9_.-]{1,9}", prefix in "( DRY-RUN MODE - )?[a-z?]{0,5}") {
             let parse = |kind, event| DryRun::parse(&format!("{prefix} {kind} {name}  {event} \n"));
-            prop_assert_eq!(parse("Container", "Running").kept, SortedSet::from_iter([name.clone()]));
-            prop_assert_eq!(parse("Container", "Recreate").recreated, SortedSet::from_iter([name.clone()]));
-            prop_assert_eq!(parse("Network", "Removed").changed, SortedSet::from_iter([format!("network {name}")]));
+            prop_assert_eq!(parse("Container", "Running").kept, BTreeSet::from_iter([name.clone()]));
+            prop_assert_eq!(parse("Container", "Recreate").recreated, BTreeSet::from_iter([name.clone()]));
+            prop_assert_eq!(parse("Network", "Removed").changed, BTreeSet::from_iter([format!("network {name}")]));
             prop_assert_eq!(parse("Volume", "Created"), DryRun::default());
         }
     }

@@ -1,6 +1,8 @@
 //! Files follow the cluster: they are written when members change, and stay as they are while the agent cannot know its
 //! members.
 
+use std::collections::BTreeMap;
+
 use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
 use villein_agent::config::raw::{RawCheck, RawFile, RawService};
@@ -11,7 +13,6 @@ use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::request::{Drain, Heed, TagChange};
-use villein_sorted::SortedMap;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -189,7 +190,7 @@ fn the_original_contents_are_backed_up_once() {
     let mut config = Settings { retry_join: Vec::new(), ..follower(&[hosts(), proxy_file()]) };
     config.snapshot_path = Some("/s".into());
     let texts = [("/lb.j2", "{{ members | length }}\n"), ("/lb.cfg", "mine\n"), ("/etc/hosts", "mine\n")];
-    let mut files = SortedMap::from(texts.map(|(path, text)| (path.to_owned(), text.into())));
+    let mut files = BTreeMap::from(texts.map(|(path, text)| (path.to_owned(), text.into())));
     for kept in [Some("mine\n"), None] {
         let at = cluster.start_with(config.clone(), files);
         cluster.pass(SECOND);

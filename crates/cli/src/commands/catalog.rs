@@ -6,7 +6,6 @@ use villein_rpc::instances::{HttpsListener, Instances, InstancesOf, Leader};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Listing, Member, Stats};
 use villein_rpc::{Client, Request, RpcError, Text};
-use villein_sorted::StableSort;
 
 /// All that an agent knows of services.
 pub(super) struct Catalog {
@@ -42,9 +41,9 @@ impl Catalog {
             let Listing { members, incomplete } = client.members_filtered(MemberFilter::default())?;
             Instances { members, incomplete, ..Instances::default() }
         };
-        members.stable_sort_by(|one, other| one.name.cmp(&other.name));
+        members.sort_by(|one, other| one.name.cmp(&other.name));
         instances.extend(unroutable);
-        instances.stable_sort_by(|one, other| one.node.cmp(&other.node));
+        instances.sort_by(|one, other| one.node.cmp(&other.node));
         let services = Services::of_records(&members, &instances::lists(&instances));
         Ok(Catalog { members, services, leaders, unaware, expelled, https, incomplete, stats })
     }

@@ -26,7 +26,6 @@ use villein_core::time::Instant;
 use villein_rpc::request::{Exec, MemberFilter};
 use villein_rpc::response::{Listing, Member};
 use villein_rpc::{Client, RpcError, Text};
-use villein_sorted::StableSort;
 
 use self::driver::Driver;
 use self::results::Printer;
@@ -114,7 +113,7 @@ fn skipped_hosts(drained: &[Text]) -> Option<String> {
         count => (format!("{count} drained hosts"), "them"),
     };
     let mut names = drained.to_vec();
-    names.stable_sort_by_key(natural_order);
+    names.sort_by_cached_key(natural_order);
     let names = listed(&names);
     let names = escape::line(names.as_bytes());
     Some(format!("Skipped {count}: {names}. The command has not run there; -all includes {them}."))

@@ -5,7 +5,6 @@ use std::fs;
 use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use villein_sorted::StableSort;
 
 use villein_agent::api::consul::translate::{Translation, translate};
 use villein_agent::io::ConfigFile;
@@ -66,6 +65,6 @@ fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
     }
     let mut all = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     all.retain(|path| path.extension().is_some_and(|end| end == "json" || end == "hcl") && !path.is_dir());
-    all.stable_sort();
+    all.sort();
     Ok(all)
 }

@@ -4,7 +4,6 @@ mod screen;
 mod watch;
 
 use std::io::Write;
-use villein_sorted::StableSort;
 
 use villein_agent::render::members;
 use villein_agent::text::suggest::nearest;
@@ -60,7 +59,7 @@ pub(crate) fn run(
     let mut client = connect_as_serf(&args.rpc)?;
     let Listing { mut members, incomplete } =
         client.members_filtered(filter).map_err(failed("Error retrieving members"))?;
-    members.stable_sort_by(|a, b| (&a.name, &a.addr, a.port).cmp(&(&b.name, &b.addr, b.port)));
+    members.sort_by(|a, b| (&a.name, &a.addr, a.port).cmp(&(&b.name, &b.addr, b.port)));
     let text = match serf_format(&args.format)? {
         Format::Json => members::json(&members).into_bytes(),
         Format::Text => match screen {

@@ -12,7 +12,6 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_sorted::StableSort;
 
 use villein_agent::model::problem::listed;
 use villein_agent::text::escape;
@@ -120,7 +119,7 @@ impl<W: Write> Rotation<'_, W> {
         }
         writeln!(self.out, "==> Removing the old key from all members...")?;
         // The key that the new one replaces goes last, because its presence marks the rotation as unfinished.
-        old.stable_sort_by_key(|old| key.replaces(old));
+        old.sort_by_key(|old| key.replaces(old));
         for old in &old {
             let removed = self.step(REMOVE, old)?;
             if matches!(removed, Done::Refused(_)) {

@@ -1,7 +1,6 @@
 //! `services`: lists the services of all hosts.
 
 use std::io::Write;
-use villein_sorted::StableSort;
 
 use villein_agent::client::instance_filter::{InstanceFilter, states};
 use villein_agent::model::service::job::{Job, JobState};
@@ -209,14 +208,14 @@ fn rows(
         // Instances with IDs have a port each, so they are not grouped by it.
         let (mut healthy, named): (Vec<&Instance<'_>>, Vec<&Instance<'_>>) =
             healthy.into_iter().partition(is_plain);
-        healthy.stable_sort_by_key(|one| one.addr().port());
+        healthy.sort_by_key(|one| one.addr().port());
         let group = |group: &[&Instance<'_>]| match group.len() {
             count if count > NAMED && !is_whole => format!("{count} hosts, port {}", group[0].addr().port()),
             _ => group.iter().map(|one| place(one)).collect::<Vec<_>>().join("  "),
         };
         let groups: Vec<String> =
             healthy.chunk_by(|one, other| one.addr().port() == other.addr().port()).map(group).collect();
-        out.stable_sort_by_key(|one| reasons.why(**one));
+        out.sort_by_cached_key(|one| reasons.why(**one));
         let out = out.chunk_by(|one, other| reasons.why(**one) == reasons.why(**other)).flat_map(|alike| {
             let health = alike[0].health;
             let state = state_text(health, &reasons.why(*alike[0]), terminal);

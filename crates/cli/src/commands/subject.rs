@@ -10,7 +10,6 @@ use villein_agent::ops::status::count_problems;
 use villein_agent::text::escape;
 use villein_rpc::response::{Finding, Status, StatusFault, StatusItem, Trace, verdict};
 use villein_rpc::{Client, RpcError, Text};
-use villein_sorted::StableSort;
 
 use self::duty::DutyState;
 use super::why;
@@ -126,7 +125,7 @@ impl Subject {
             |trace: &Trace| StatusItem { name: trace.by.clone(), text: trace.what.clone(), at: trace.at };
 
         let mut items: Vec<StatusItem> = of_service.chain(of_duty).map(item).collect();
-        items.stable_sort_by_key(|item| item.at);
+        items.sort_by_key(|item| item.at);
         items.reverse();
         items
     }

@@ -9,7 +9,6 @@ use villein_core::gotext::quote;
 use villein_core::member::WireAddr;
 use villein_rpc::response::Member;
 use villein_rpc::{Client, Text};
-use villein_sorted::StableSort;
 
 use super::warn;
 
@@ -44,7 +43,7 @@ pub(super) fn proposal(members: &[Member], typed: &[u8]) -> Option<String> {
             || pattern.as_ref().is_some_and(|pattern| pattern.is_match(&member.name))
     };
     let mut meant: Vec<String> = members.iter().filter(is_meant).map(|member| quote(&member.name)).collect();
-    meant.stable_sort();
+    meant.sort();
     let more = if meant.len() > PROBLEM_NAMES { " and others" } else { "" };
     meant.truncate(PROBLEM_NAMES);
     Some(match &meant[..] {

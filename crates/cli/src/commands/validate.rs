@@ -6,7 +6,6 @@
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use villein_sorted::StableSort;
 
 use villein_agent::config::File;
 use villein_agent::config::decoder::{DecodeError, Decoded, decode};
@@ -84,7 +83,7 @@ fn check(args: &ValidateArgs, lists_passed: bool, out: &mut impl Write) -> Outco
     for source in &sources {
         let mut sorted: Vec<&Diagnostic> = source.diagnostics.iter().collect();
         // On one line, errors come first, in the order in which they were found.
-        sorted.stable_sort_by_key(|found| (found.line, found.severity.max(Severity::Error)));
+        sorted.sort_by_key(|found| (found.line, found.severity.max(Severity::Error)));
         for found in sorted {
             writeln!(out, "{}", found.in_file(&source.path))?;
         }
@@ -161,7 +160,7 @@ fn check_together(sources: &mut Vec<Source>, is_here: bool) {
             found.severity != Severity::Fatal || found.key != "mdns.interface" && !is_about_default(found)
         });
     }
-    all.stable_sort_by_key(|found| found.severity);
+    all.sort_by_key(|found| found.severity);
     let mut warnings = all.split_off(all.partition_point(|found| found.severity <= Severity::Error));
     combine(&mut all, &mut warnings);
     warnings.extend(origins.other_voters().map(|problem| Diagnostic::of(Severity::Warning, problem)));

@@ -10,26 +10,25 @@ use super::message::Stamp;
 use super::peers::Role;
 use crate::limits::{CLUSTER_INSTANCE_BYTES, CLUSTER_INSTANCES, VERIFIED_MEMBERS};
 use crate::text::Text;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use villein_sorted::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 /// The instances of all hosts.
 #[derive(Debug, Default)]
 pub struct Lists {
     entries: BTreeMap<Text, Entry>,
-    withheld: SortedSet<Text>,
+    withheld: BTreeSet<Text>,
     /// Owners for whose lists there was no room.
-    dropped: SortedSet<Text>,
+    dropped: BTreeSet<Text>,
     /// The combined fingerprints of all entries.
     sum: u64,
     pool: Pool,
     total: Size,
     changes: u64,
     /// Owners whose instances have changed since they were last taken.
-    pub(super) changed: SortedSet<Text>,
-    pub(super) restamped: SortedSet<Text>,
+    pub(super) changed: BTreeSet<Text>,
+    pub(super) restamped: BTreeSet<Text>,
 }
 
 #[derive(Clone, Debug)]

@@ -31,10 +31,9 @@ use crate::limits::{CATALOG_BURST, CATALOG_EARLY, CATALOG_PAUSE, CATALOG_VERSION
 use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Instant, earliest};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use villein_sorted::SortedSet;
 
 /// Highest version that is accepted, so that counting on cannot overflow.
 const VERSION_MAX: u64 = u64::MAX / 2;
@@ -220,12 +219,12 @@ impl Catalog {
     }
 
     /// The owners whose instances have changed since the last call.
-    pub fn take_changed(&mut self) -> SortedSet<Text> {
+    pub fn take_changed(&mut self) -> BTreeSet<Text> {
         std::mem::take(&mut self.lists.changed)
     }
 
     /// The owners whose lists were stored, dropped, withheld or released since the last call, even with the same instances.
-    pub fn take_restamped(&mut self) -> SortedSet<Text> {
+    pub fn take_restamped(&mut self) -> BTreeSet<Text> {
         std::mem::take(&mut self.lists.restamped)
     }
 

@@ -5,8 +5,8 @@ use crate::identity::Identity;
 use crate::member::{Absence, Status};
 use crate::rng::Rng;
 use crate::text::Text;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_sorted::SortedMap;
 
 /// Members to which each one forwards a delta. It also gets each delta so many times, so one loss does no harm.
 const DEGREE: usize = 3;
@@ -80,7 +80,7 @@ impl Peer {
 }
 
 /// New states of members, by name. `None` is a member that is forgotten, or cannot own a list.
-pub type PeerChanges = SortedMap<Text, Option<Peer>>;
+pub type PeerChanges = BTreeMap<Text, Option<Peer>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Peers {
@@ -89,7 +89,7 @@ pub(super) struct Peers {
     /// This member's position in `ring`.
     own: Option<usize>,
     /// All other members.
-    inactive: SortedMap<Text, Peer>,
+    inactive: BTreeMap<Text, Peer>,
 }
 
 impl Peers {

@@ -12,8 +12,8 @@ use crate::limits::{
 };
 use crate::text::Text;
 use crate::time::Instant;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Owners in one group of a comparison, and in one request for lists.
 const GROUP: usize = 8;
@@ -30,17 +30,17 @@ pub(super) struct Repair {
     pub(super) next_digest: Option<Instant>,
     next_compare: Instant,
     last_id: u64,
-    open: SortedMap<RequestId, Open>,
+    open: BTreeMap<RequestId, Open>,
     /// Lists that a delta has announced, each with its stamp and a member that has it.
-    wanted: SortedMap<Text, (Stamp, Text)>,
+    wanted: BTreeMap<Text, (Stamp, Text)>,
     /// Stamps of another run about which their owners were asked, each with the end of the wait.
-    pub(super) doubts: SortedMap<Text, (Stamp, Instant)>,
+    pub(super) doubts: BTreeMap<Text, (Stamp, Instant)>,
     pub(super) is_synced: bool,
     /// Whether this catalog has had all that another has, and has not seen a difference since.
     has_agreed: bool,
     /// Until the first comparison: the time to give up, and the other new catalogs that agree with this one.
     give_up: Option<Instant>,
-    witnesses: SortedSet<Text>,
+    witnesses: BTreeSet<Text>,
 }
 
 #[derive(Debug)]

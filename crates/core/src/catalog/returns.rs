@@ -11,8 +11,8 @@ use super::{Action, Catalog};
 use crate::limits::{CATALOG_CONFIRM, CATALOG_CONFIRM_PAUSE, CATALOG_PAUSE};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// All members ask one that has returned, at the same time. For so many of them, it has [`CATALOG_PAUSE`] to answer before they
 /// open connections instead.
@@ -21,13 +21,13 @@ const INQUIRERS: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Returns {
     /// The members that have failed or left, with their last stamps.
-    gone: SortedMap<Text, Stamp>,
+    gone: BTreeMap<Text, Stamp>,
     /// The live members whose lists are withheld.
-    inquiries: SortedMap<Text, Inquiry>,
+    inquiries: BTreeMap<Text, Inquiry>,
     /// Those that have not answered a datagram, as release 0.4 never does. Their lists are fetched from them.
-    pub(super) to_fetch: SortedSet<Text>,
+    pub(super) to_fetch: BTreeSet<Text>,
     /// The inquiries, by the time of their next steps.
-    schedule: SortedSet<(Instant, Text)>,
+    schedule: BTreeSet<(Instant, Text)>,
 }
 
 impl Returns {

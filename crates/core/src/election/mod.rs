@@ -27,7 +27,7 @@ use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use std::cmp::Reverse;
-use villein_sorted::SortedMap;
+use std::collections::BTreeMap;
 
 /// Set in the number of each term. Fencing tokens count microseconds, so none has it.
 const TERM_MARK: u64 = 1 << 63;
@@ -45,7 +45,7 @@ pub struct Election {
     rng: Rng,
     now: Instant,
     state: State,
-    peers: SortedMap<Text, Peer>,
+    peers: BTreeMap<Text, Peer>,
     /// Set while there may be a leader that this host has never heard.
     listening: Option<Listening>,
     last_stall: Option<Stall>,
@@ -95,7 +95,7 @@ impl Election {
             rng,
             now,
             state: State::Idle,
-            peers: SortedMap::new(),
+            peers: BTreeMap::new(),
             listening: Some(Listening { until: now, follows_stall: false }),
             last_stall: None,
             dial_at: now,

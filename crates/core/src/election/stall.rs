@@ -2,11 +2,12 @@
 //!
 //! Invariant: only answers to an advert from after the stall end a wait early. Silence and queued adverts never do.
 
+use std::collections::BTreeMap;
+
 use super::advert::AdvertId;
 use super::peer::Peer;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// A time in which this host did not run, and so heard nobody.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +28,7 @@ impl Stall {
     }
 
     /// Whether all other hosts have said since the stall that nobody leads. A host that knows no other has learned nothing.
-    pub(super) fn is_vacancy_confirmed(self, now: Instant, peers: &SortedMap<Text, Peer>) -> bool {
+    pub(super) fn is_vacancy_confirmed(self, now: Instant, peers: &BTreeMap<Text, Peer>) -> bool {
         !peers.is_empty() && peers.values().all(|peer| peer.confirms_vacancy(now, self.advert))
     }
 }

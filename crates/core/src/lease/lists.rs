@@ -7,13 +7,14 @@
 //! A voter that changes its list leaves grants behind. It announces how long they last, and the voters of the new list wait.
 //! The new list's quorums have not seen the other list's ballots, so its voters skip them at the end of that wait.
 
+use std::collections::BTreeMap;
+
 use super::message::{LONGEST, Roll};
 use super::{Leases, Terms};
 use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
-use villein_sorted::SortedMap;
 
 /// Time after which a host announces its list again, for members that have missed it.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_mins(1);
@@ -49,7 +50,7 @@ pub(super) struct LastRun {
 #[derive(Clone, Debug)]
 pub(super) struct VoterLists {
     /// By the sender's name. It has only lists that differ from the own one.
-    received: SortedMap<Text, Received>,
+    received: BTreeMap<Text, Received>,
     /// End of the leases under lists that are not active any more.
     blocked_until: Instant,
     /// Whether another list may have issued fencing tokens that this host has not skipped yet.
@@ -80,7 +81,7 @@ impl ListMemory {
 impl VoterLists {
     pub(super) fn new(now: Instant, terms: &Terms, last_run: Option<LastRun>) -> VoterLists {
         let mut lists = VoterLists {
-            received: SortedMap::new(),
+            received: BTreeMap::new(),
             blocked_until: Instant::ORIGIN,
             has_conflict: false,
             earlier_until: Instant::ORIGIN,

@@ -41,7 +41,7 @@ use crate::time::{Duration, Instant};
 use lists::VoterLists;
 use name::ProposerId;
 use proposer::{Cx, Outgoing, Output, Proposer};
-use villein_sorted::SortedMap;
+use std::collections::BTreeMap;
 use voter::{Response, Voter};
 
 pub use memory::Past;
@@ -438,7 +438,7 @@ impl Leases {
         }
         let Output { outgoing, events } = outbox.proposer;
         out.extend(events.into_iter().map(|(id, event)| Action::Event(id, event)));
-        let mut requests = SortedMap::<Destination, Vec<Ask>>::new();
+        let mut requests = BTreeMap::<Destination, Vec<Ask>>::new();
         for Outgoing { voter, run, ask } in outgoing {
             let expects_response = !matches!(ask.what, Request::Withdraw);
             if expects_response {
@@ -448,7 +448,7 @@ impl Leases {
             requests.entry(Destination { node, run }).or_default().push(ask);
         }
         send(self.terms.fingerprint, requests, out);
-        let mut responses = SortedMap::<Destination, Vec<Answer>>::new();
+        let mut responses = BTreeMap::<Destination, Vec<Answer>>::new();
         for Response { to, answer } in outbox.responses {
             responses.entry(Destination { node: to.node, run: to.run }).or_default().push(answer);
         }
@@ -497,7 +497,7 @@ impl Leases {
 }
 
 /// Sends each batch in as few packets as hold it.
-fn send<E: message::Entry>(fingerprint: u64, batches: SortedMap<Destination, Vec<E>>, out: &mut Vec<Action>) {
+fn send<E: message::Entry>(fingerprint: u64, batches: BTreeMap<Destination, Vec<E>>, out: &mut Vec<Action>) {
     for (Destination { node, run }, entries) in batches {
         for bytes in message::packets(fingerprint, run, entries) {
             out.push(Action::Send { to: node.clone(), bytes });

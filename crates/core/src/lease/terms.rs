@@ -7,7 +7,6 @@ use crate::limits;
 use crate::text::Text;
 use crate::time::Duration;
 use std::fmt;
-use villein_sorted::StableSort;
 use xxhash_rust::xxh64::xxh64;
 
 /// Percent by which the clocks of two hosts may be too slow or too fast. A time server that corrects a clock lets it run up
@@ -63,7 +62,7 @@ impl Terms {
     /// Terms under which the agent `own` asks these voters, and votes if it is one of them. All agents have the same
     /// voters and the same lease time. Without voters there are no leases.
     pub fn new(own: Text, mut voters: Vec<Text>, time: Duration) -> Result<Terms, TermsError> {
-        voters.stable_sort();
+        voters.sort();
         if let Some(pair) = voters.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(TermsError::Twice(pair[0].clone()));
         }

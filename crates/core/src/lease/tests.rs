@@ -7,9 +7,7 @@ mod search;
 mod voter;
 
 use super::*;
-use std::collections::VecDeque;
-use villein_sorted::SortedMap;
-
+use std::collections::{BTreeMap, VecDeque};
 const TIME: Duration = Duration::from_secs(5);
 
 fn ms(milliseconds: u64) -> Duration {
@@ -35,7 +33,7 @@ type Disk = (u64, Duration);
 /// Agents by name, with their disks.
 struct Cluster {
     now: Instant,
-    agents: SortedMap<Text, (Leases, Disk)>,
+    agents: BTreeMap<Text, (Leases, Disk)>,
     under_way: VecDeque<(Instant, Text, Text, Vec<u8>)>,
     /// Agents that get nothing.
     deaf: Vec<Text>,
@@ -56,7 +54,7 @@ impl Cluster {
         let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
         let mut cluster = Cluster {
             now: Instant::from_nanos(1 << 40),
-            agents: SortedMap::new(),
+            agents: BTreeMap::new(),
             under_way: VecDeque::new(),
             deaf: Vec::new(),
             old: Vec::new(),

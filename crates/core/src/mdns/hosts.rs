@@ -4,8 +4,8 @@
 //! poll. Invariant: at most [`MDNS_HOSTS`] hosts are kept.
 
 use crate::limits::MDNS_HOSTS;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_sorted::SortedMap;
 
 /// Longest pause between two reports of a host, in polls: about an hour.
 const PAUSE_MAX: u64 = 64;
@@ -16,7 +16,7 @@ const SILENCE_MAX: u64 = 4;
 #[derive(Debug)]
 pub(super) struct Hosts {
     poll: u64,
-    known: SortedMap<SocketAddr, Host>,
+    known: BTreeMap<SocketAddr, Host>,
 }
 
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(super) enum Heard {
 
 impl Hosts {
     pub(super) fn new() -> Hosts {
-        Hosts { poll: 0, known: SortedMap::new() }
+        Hosts { poll: 0, known: BTreeMap::new() }
     }
 
     /// Starts a poll, and forgets hosts that have not answered for some polls.

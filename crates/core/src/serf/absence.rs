@@ -23,8 +23,8 @@ use crate::swim::{Extent, Swim, send_to_native};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Absent, Absentees, Alive, Cause, JoinIntent, Message, SerfMessage};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use villein_sorted::{SortedMap, SortedSet};
 use xxhash_rust::xxh64::xxh64;
 
 /// Probe intervals after a restart in which no failure shows. The new agent needs them to hear and refute what was said of
@@ -34,9 +34,9 @@ const RETURN: u32 = 2;
 /// The last word about each member that has one. It is kept as long as the member, so that no older word counts again.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Absences {
-    words: SortedMap<Text, Announcement>,
+    words: BTreeMap<Text, Announcement>,
     /// Members by the time at which their next step is due.
-    due: SortedSet<(Instant, Text)>,
+    due: BTreeSet<(Instant, Text)>,
     /// Whether this node has heard of the absence of its earlier process.
     has_returned: bool,
 }

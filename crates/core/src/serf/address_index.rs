@@ -1,12 +1,12 @@
 //! Finds members by their gossip address. Several can have the same one, as after a host was renamed.
 
 use crate::identity::Identity;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use villein_sorted::SortedSet;
 
 /// Every entry has an identity. `None` sorts before all of them, so a search begins there.
 #[derive(Clone, Debug, Default)]
-pub(super) struct AddressIndex(SortedSet<(SocketAddr, Option<Identity>)>);
+pub(super) struct AddressIndex(BTreeSet<(SocketAddr, Option<Identity>)>);
 
 impl AddressIndex {
     pub(super) fn insert(&mut self, identity: &Identity) {

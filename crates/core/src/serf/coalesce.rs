@@ -4,6 +4,8 @@
 //! merged, the latest ones of each name are delivered. All other events pass at once. The invariants: nothing is held
 //! without a deadline for its delivery, and no user event overtakes a held one that happened before it.
 
+use std::collections::BTreeMap;
+
 use super::member_changes::MemberChanges;
 use super::members::{MemberSnapshot, Members};
 use crate::config::Coalesce;
@@ -13,7 +15,6 @@ use crate::limits;
 use crate::member::{Event, Member, MemberEventKind};
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
-use villein_sorted::SortedMap;
 
 /// Longest wait for the failure of a member whose address a new one has. Handlers that keep lists of addresses must hear of
 /// the failure first.
@@ -168,7 +169,7 @@ type Payload = Option<Box<[u8]>>;
 /// For each name, the events of the highest Lamport time.
 #[derive(Clone, Debug, Default)]
 struct UserEvents {
-    latest: SortedMap<Text, (u64, Vec<Payload>)>,
+    latest: BTreeMap<Text, (u64, Vec<Payload>)>,
     held: usize,
 }
 

@@ -2,15 +2,16 @@
 //!
 //! The invariant: both maps hold the same members, each once.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::identity::Identity;
 use crate::time::Moment;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Members that are gone, with the times at which they went.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Gone {
-    since: SortedMap<Identity, Moment>,
-    by_age: SortedSet<(Moment, Identity)>,
+    since: BTreeMap<Identity, Moment>,
+    by_age: BTreeSet<(Moment, Identity)>,
 }
 
 impl Gone {

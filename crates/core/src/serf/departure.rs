@@ -16,8 +16,8 @@ use crate::swim::send_to_native;
 use crate::text::Text;
 use crate::time::Duration;
 use crate::wire::message::{Absent, Cause, JoinIntent, Message, SerfMessage};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_sorted::SortedMap;
 
 /// Rounds for which the command waits; together they take a probe timeout.
 const AWAITED_ROUNDS: u32 = 5;
@@ -34,7 +34,7 @@ pub(super) struct Departure {
     within_ms: u64,
     /// The command, until it is answered.
     command: Option<CommandId>,
-    unconfirmed: SortedMap<Text, SocketAddr>,
+    unconfirmed: BTreeMap<Text, SocketAddr>,
     /// Members that the present round has not told yet.
     untold: Vec<SocketAddr>,
     rounds: u32,

@@ -4,6 +4,8 @@
 //! changes. The invariant: merging a state moves no clock further than the clocks in it allow, however many times it
 //! holds.
 
+use std::collections::BTreeMap;
+
 use super::Serf;
 use super::presence::Source;
 use crate::cx::Cx;
@@ -14,7 +16,6 @@ use crate::time::{Duration, Instant, Moment};
 use crate::wire::message::{EventSlot, JoinIntent, LeaveIntent, Offer, SerfMessage, SerfState, UserEvent};
 use crate::wire::native;
 use crate::wire::serf::{decode_with_rest, encode_serf};
-use villein_sorted::{SortedMap, StableSort};
 
 impl Serf {
     /// Appends the part of the state that `extent` asks for; for a [summary](Extent::Summary) that is [`Sums`].
@@ -121,7 +122,7 @@ impl Serf {
             .chain(std::iter::repeat(Duration::ZERO));
         let mut slots: Vec<_> = slots.iter().zip(ages).collect();
         // They come in the order of the peer's ring, which may begin at any time.
-        slots.stable_sort_by_key(|(slot, _)| slot.ltime);
+        slots.sort_by_key(|(slot, _)| slot.ltime);
         if let Some((old, _)) = slots.iter().rfind(|(_, age)| self.predates_node(*age, cx.now))
             && self.events.accepts(old.ltime)
         {
@@ -141,7 +142,7 @@ impl Serf {
     fn merge_intents<'s>(&mut self, mut joined: Vec<(&'s [u8], u64)>, left: &[&'s [u8]], cx: &mut Cx<'_>) {
         // Villein's nodes send them sorted. If a name is there twice, its last time counts.
         if !left.is_empty() || !joined.is_sorted_by(|one, next| one.0 < next.0) {
-            let mut times: SortedMap<&[u8], u64> = joined.into_iter().collect();
+            let mut times: BTreeMap<&[u8], u64> = joined.into_iter().collect();
             for node in left {
                 // The peer's time counts as that of a join, and the leave is the next step.
                 let ltime = times.remove(node).unwrap_or(0).saturating_add(1);

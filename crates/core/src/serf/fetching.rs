@@ -15,8 +15,8 @@ use crate::limits;
 use crate::swim::{Swim, USER_KIND, send_user};
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Fetch, Message, Offer, SerfMessage, UserEvent};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_sorted::SortedMap;
 
 /// Time for an event to arrive. After that, the next node that offers it is asked.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -24,8 +24,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// Events that were asked for and events that were sent, with the times.
 #[derive(Debug, Default)]
 pub(super) struct Fetching {
-    asked: SortedMap<Offer, Instant>,
-    sent: SortedMap<(SocketAddr, Offer), Instant>,
+    asked: BTreeMap<Offer, Instant>,
+    sent: BTreeMap<(SocketAddr, Offer), Instant>,
 }
 
 impl Fetching {
@@ -44,7 +44,7 @@ impl Fetching {
 }
 
 /// Records a key. Returns whether it is new and there was room.
-fn note_once<K: Ord>(noted: &mut SortedMap<K, Instant>, key: K, now: Instant, most: usize) -> bool {
+fn note_once<K: Ord>(noted: &mut BTreeMap<K, Instant>, key: K, now: Instant, most: usize) -> bool {
     let is_new = noted.len() < most && !noted.contains_key(&key);
     if is_new {
         noted.insert(key, now);

@@ -19,8 +19,8 @@ use crate::time::{Duration, Instant};
 use crate::wire::message::{Query, Relay, Response, SerfMessage, flags};
 use crate::wire::serf::decode_serf;
 use crate::{excerpt, limits};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The first memberlist protocol whose nodes relay responses (gossip.md 13.10).
 const RELAY_PROTOCOL: u8 = 5;
@@ -64,9 +64,9 @@ pub(super) struct IncomingQueries {
     /// Queries of earlier times are not answered.
     min_time: u64,
     ring: Ring<u32>,
-    pending: SortedMap<QueryKey, Pending>,
+    pending: BTreeMap<QueryKey, Pending>,
     /// Pending queries, sorted by the end of their time.
-    order: SortedSet<(Instant, QueryKey)>,
+    order: BTreeSet<(Instant, QueryKey)>,
 }
 
 impl IncomingQueries {
@@ -75,8 +75,8 @@ impl IncomingQueries {
             clock: Clock::new("query"),
             min_time: 0,
             ring: Ring::new(),
-            pending: SortedMap::new(),
-            order: SortedSet::new(),
+            pending: BTreeMap::new(),
+            order: BTreeSet::new(),
         }
     }
 

@@ -4,10 +4,11 @@
 //! while, and decides the first status of the member. The invariant: there are never more than
 //! [`limits::RECENT_INTENTS`] names.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Kind of an intent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,8 +61,8 @@ pub(super) enum Upsert {
 /// The latest intents by name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Intents {
-    by_name: SortedMap<Text, Intent>,
-    by_age: SortedSet<(Instant, Text)>,
+    by_name: BTreeMap<Text, Intent>,
+    by_age: BTreeSet<(Instant, Text)>,
 }
 
 impl Intents {

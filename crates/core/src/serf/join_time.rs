@@ -20,9 +20,8 @@ use crate::snapshot::Snapshot;
 use crate::swim::send_to_native;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Message, Offer, SerfMessage, SerfState};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
-use villein_sorted::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 /// Time for which a node counts as new to this one after they first met. Gossip may bring the members of an older
@@ -46,7 +45,7 @@ pub(super) struct JoinTime {
     /// How many of them are newer than the last state. This node's companions know the others too.
     unshared: usize,
     /// Fingerprints of the names of forgotten members. These members are not new when they come back.
-    former: SortedSet<u64>,
+    former: BTreeSet<u64>,
     /// Fingerprints of the last states that this node has sent while it was new.
     sent: VecDeque<u64>,
 }
@@ -164,7 +163,7 @@ impl Serf {
             .rev()
             .take(last)
             .filter(|(met, _)| now.since(*met) <= FIRST_DAYS);
-        let recently_met: SortedSet<&[u8]> = recently_met.map(|(_, node)| node.name()).collect();
+        let recently_met: BTreeSet<&[u8]> = recently_met.map(|(_, node)| node.name()).collect();
         let names = state.status_ltimes.iter().map(|(name, _)| *name);
         let members =
             names.filter(|name| *name != self.home.name.as_bytes() && self.members.get(name).is_some());
@@ -183,7 +182,7 @@ impl Serf {
     /// before a restart.
     pub(super) fn notify_companions(&self, state: &SerfState<'_>, cx: &mut Cx<'_>) {
         let JoinTime { recently_met, unshared, .. } = &self.join_time;
-        let named: SortedSet<&[u8]> = state.status_ltimes.iter().map(|(name, _)| *name).collect();
+        let named: BTreeSet<&[u8]> = state.status_ltimes.iter().map(|(name, _)| *name).collect();
         // Gossip may bring a member of that cluster ahead of its state. It must not skip the events of its own cluster.
         let early = recently_met
             .iter()
@@ -191,7 +190,7 @@ impl Serf {
             .take(*unshared)
             .filter(|(met, node)| cx.now.since(*met) <= FIRST_DAYS && named.contains(node.name()));
         let just_met = recently_met.iter().filter(|(met, _)| *met == cx.now).chain(early);
-        let just_met: SortedSet<&[u8]> = just_met.map(|(_, node)| node.name()).collect();
+        let just_met: BTreeSet<&[u8]> = just_met.map(|(_, node)| node.name()).collect();
         let is_companion = |node: &Identity, status| {
             let name = node.name();
             status == Status::Alive

@@ -10,13 +10,13 @@ use crate::exchange_error::ExchangeError;
 use crate::limits;
 use crate::note::Note;
 use crate::swim::{Purpose, Swim};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_sorted::SortedMap;
 
 /// The running joins.
 #[derive(Clone, Debug)]
 pub(super) struct Joining {
-    joins: SortedMap<u64, Join>,
+    joins: BTreeMap<u64, Join>,
     begun: u64,
 }
 
@@ -43,7 +43,7 @@ struct Joined {
 
 impl Joining {
     pub(super) fn new() -> Joining {
-        Joining { joins: SortedMap::new(), begun: 0 }
+        Joining { joins: BTreeMap::new(), begun: 0 }
     }
 
     /// Whether a running join must not bring earlier events.

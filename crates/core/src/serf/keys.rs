@@ -18,7 +18,7 @@ use crate::time::Instant;
 use crate::wire::message::{KeyResponse, Response, SerfMessage};
 use crate::wire::serf::{decode_key_request, encode_key_response, encode_serf};
 use std::borrow::Cow;
-use villein_sorted::SortedMap;
+use std::collections::BTreeMap;
 
 const NO_KEYRING: &str = "No keyring to modify (encryption not enabled)";
 const EMPTY_KEYRING: &str = "Keyring is empty (encryption not enabled)";
@@ -71,7 +71,7 @@ struct Failure {
 /// Answers that wait until a changed keyring has been saved.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnsavedKeyrings {
-    held: SortedMap<u64, (QuerySource, KeyOperation, Instant)>,
+    held: BTreeMap<u64, (QuerySource, KeyOperation, Instant)>,
     count: u64,
 }
 

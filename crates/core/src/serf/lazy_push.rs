@@ -9,14 +9,14 @@ use crate::cx::Cx;
 use crate::limits;
 use crate::time::Instant;
 use crate::wire::message::{Message, Offer, SerfMessage, UserEvent};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_sorted::SortedMap;
 
 /// Gossip intervals for which a node waits for a mentioned event. In a flood each step takes an eighth of one.
 const PATIENCE: u32 = 2;
 
 /// Events that were mentioned and have not arrived: by whom, and when they are fetched.
-pub(super) type Mentions = SortedMap<Offer, (SocketAddr, Instant)>;
+pub(super) type Mentions = BTreeMap<Offer, (SocketAddr, Instant)>;
 
 impl Serf {
     pub(super) fn on_mention(&mut self, offer: Offer, from: SocketAddr, cx: &mut Cx<'_>) {
@@ -44,7 +44,7 @@ impl Serf {
 
     /// Fetches the events that have not arrived in time.
     pub(super) fn on_mention_due(&mut self, cx: &mut Cx<'_>) {
-        let overdue = self.mentions.take_if(|_, (_, due)| *due <= cx.now);
+        let overdue = self.mentions.extract_if(.., |_, (_, due)| *due <= cx.now).collect::<Vec<_>>();
         for (offer, (from, _)) in overdue {
             self.fetch(offer, from, cx);
         }

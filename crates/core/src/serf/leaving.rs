@@ -5,6 +5,8 @@
 //! nodes to hear of it. The intent comes first, because the others would otherwise take the death for a failure. The
 //! invariant: whatever waits for a broadcast also has a timer.
 
+use std::collections::BTreeMap;
+
 use super::presence::Source;
 use super::{Due, Serf};
 use crate::broadcast::{SerfQueue, Token};
@@ -18,7 +20,6 @@ use crate::text::Text;
 use crate::time::Instant;
 use crate::wire::message::{LeaveIntent, SerfMessage};
 use crate::wire::serf::encode_meta;
-use villein_sorted::SortedMap;
 
 /// Progress of this node's leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,14 +45,14 @@ enum Wait {
 pub(super) struct Leaving {
     stage: Stage,
     leavers: Vec<CommandId>,
-    waits: SortedMap<Token, Wait>,
+    waits: BTreeMap<Token, Wait>,
     /// The members that this node has forced out while they seemed alive, each with the end of its race with their announcement.
-    forced: SortedMap<Text, Instant>,
+    forced: BTreeMap<Text, Instant>,
 }
 
 impl Leaving {
     pub(super) fn new() -> Leaving {
-        Leaving { stage: Stage::Here, leavers: Vec::new(), waits: SortedMap::new(), forced: SortedMap::new() }
+        Leaving { stage: Stage::Here, leavers: Vec::new(), waits: BTreeMap::new(), forced: BTreeMap::new() }
     }
 
     /// Whether neither a leave nor an absence has begun.

@@ -16,14 +16,14 @@ use super::members::{MemberSnapshot, Members};
 use crate::identity::Identity;
 use crate::io::Outbox;
 use crate::member::{Event, MemberEventKind, Status};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Members with changes that have not been reported.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemberChanges {
     /// Members as the application knows them. A member that it does not know is kept as it was when it came.
-    known: SortedMap<Identity, Known>,
+    known: BTreeMap<Identity, Known>,
     /// Number of changes so far.
     count: u32,
 }
@@ -94,7 +94,7 @@ impl MemberChanges {
     /// Whether a member that the application does not know yet has the address of another one that is still here.
     pub(super) fn has_heir(&self, members: &Members) -> bool {
         let new = self.known.iter().filter(|(_, known)| !known.status.is_here());
-        let mut unseen: SortedSet<SocketAddr> = new.map(|(identity, _)| identity.socket_addr()).collect();
+        let mut unseen: BTreeSet<SocketAddr> = new.map(|(identity, _)| identity.socket_addr()).collect();
         let mut here = members.at(&unseen).into_iter().filter(|(_, status)| status.is_here());
         here.any(|(identity, _)| !unseen.remove(&identity.socket_addr()))
     }
@@ -119,11 +119,11 @@ impl MemberChanges {
 /// A delivery that is being put together.
 #[derive(Debug, Default)]
 struct PendingEvents {
-    turns: SortedMap<Turn, SortedMap<Identity, Status>>,
+    turns: BTreeMap<Turn, BTreeMap<Identity, Status>>,
     /// Members that are here now and were not, with the numbers of their last changes.
     newcomers: Vec<(Identity, u32)>,
     /// Addresses of the members that went.
-    left: SortedSet<SocketAddr>,
+    left: BTreeSet<SocketAddr>,
 }
 
 impl PendingEvents {

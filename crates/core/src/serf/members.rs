@@ -17,9 +17,8 @@ use crate::note::Note;
 use crate::text::Text;
 use crate::time::{Duration, Instant, Moment};
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Result of applying an intent.
 #[derive(Clone, Debug, PartialEq)]
@@ -65,7 +64,7 @@ pub(crate) struct Members {
     /// Number of changes of the table that an operator can see.
     changes: u64,
     /// The members that have changed, each as it was before; `None` unless the application follows them.
-    changed: Option<SortedMap<Text, Option<MemberSnapshot>>>,
+    changed: Option<BTreeMap<Text, Option<MemberSnapshot>>>,
     /// Exists together with `changed`. A simulation of ten thousand bare nodes has no memory for it.
     by_address: Option<AddressIndex>,
     /// Number of members that are not [found](Memory::Found).
@@ -167,7 +166,7 @@ impl Members {
     }
 
     /// The members at any of these addresses, with their statuses.
-    pub(super) fn at(&self, addrs: &SortedSet<SocketAddr>) -> Vec<(&Identity, Status)> {
+    pub(super) fn at(&self, addrs: &BTreeSet<SocketAddr>) -> Vec<(&Identity, Status)> {
         if addrs.is_empty() {
             return Vec::new();
         }

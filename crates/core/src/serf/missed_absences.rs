@@ -4,12 +4,13 @@
 //! So for a while it keeps the members that the membership layer loses. The invariant: each of them comes back, or goes when
 //! that time is over.
 
+use std::collections::BTreeSet;
+
 use super::{Due, Serf};
 use crate::cx::Cx;
 use crate::identity::Identity;
 use crate::text::Text;
 use crate::time::Instant;
-use villein_sorted::SortedSet;
 
 /// Probe intervals after its first state in which a node learns, by comparing, what that state lacked.
 const COMPARING: u32 = 2;
@@ -19,7 +20,7 @@ pub(super) struct MissedAbsences {
     /// End of the time in which words may still be on their way.
     pub(super) until: Instant,
     /// Members that have gone in that time.
-    kept: SortedSet<Text>,
+    kept: BTreeSet<Text>,
 }
 
 impl Serf {

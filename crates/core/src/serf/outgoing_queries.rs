@@ -4,6 +4,8 @@
 //! [addressed](super::query_targets) to have answered. An ack only promises an answer, so it does not end the query. The
 //! invariant: each node's ack and answer count once, and every query that began ends exactly once.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::conflict::{CONFLICT, Votes};
 use super::internal::{PING, PREFIX};
 use super::query_targets::addressed;
@@ -21,7 +23,6 @@ use crate::text::Text;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Filter, Query, Response, SerfMessage, flags};
 use crate::wire::serf::encode_filter;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The first Serf protocol with queries (gossip.md 13.3).
 const QUERY_PROTOCOL: u8 = 4;
@@ -29,9 +30,9 @@ const QUERY_PROTOCOL: u8 = 4;
 /// The queries of this node, by Lamport time.
 #[derive(Clone, Debug)]
 pub(super) struct OutgoingQueries {
-    running: SortedMap<u64, OpenQuery>,
+    running: BTreeMap<u64, OpenQuery>,
     /// Queries that ended before their time: the id, and the time until which answers may still come.
-    ended: SortedMap<u64, (u32, Instant)>,
+    ended: BTreeMap<u64, (u32, Instant)>,
 }
 
 /// The part of the program for which a query runs.
@@ -60,11 +61,11 @@ struct OpenQuery {
     id: u32,
     deadline: Instant,
     /// Nodes that acknowledged; `None` if no acks were requested.
-    acked: Option<SortedSet<Text>>,
-    answered: SortedSet<Text>,
+    acked: Option<BTreeSet<Text>>,
+    answered: BTreeSet<Text>,
     /// Nodes that must still answer, and acknowledge if that was requested. Empty from the start if the query must take
     /// its whole time.
-    awaited: SortedSet<Text>,
+    awaited: BTreeSet<Text>,
     /// Time between the last awaited response and the end.
     linger: Duration,
     client: Client,
@@ -94,7 +95,7 @@ enum Collected {
 
 impl OutgoingQueries {
     pub(super) fn new() -> OutgoingQueries {
-        OutgoingQueries { running: SortedMap::new(), ended: SortedMap::new() }
+        OutgoingQueries { running: BTreeMap::new(), ended: BTreeMap::new() }
     }
 
     /// Whether a vote about this node's name is running.
@@ -199,13 +200,13 @@ impl Serf {
         }
         client.send_to_newcomers(&bytes, cx);
         let awaited = match client {
-            Client::Vote(_) => Ok(SortedSet::new()),
+            Client::Vote(_) => Ok(BTreeSet::new()),
             Client::Application(_) | Client::Keys(_) => addressed(params, &self.members),
         };
         let (refused, awaited) =
-            awaited.map_or_else(|note| (Some(note), SortedSet::new()), |awaited| (None, awaited));
-        let (deadline, acked) = (cx.now + timeout, params.ack.then(SortedSet::new));
-        let (answered, linger) = (SortedSet::new(), params.linger);
+            awaited.map_or_else(|note| (Some(note), BTreeSet::new()), |awaited| (None, awaited));
+        let (deadline, acked) = (cx.now + timeout, params.ack.then(BTreeSet::new));
+        let (answered, linger) = (BTreeSet::new(), params.linger);
         let running = OpenQuery { id: key.id, deadline, acked, answered, awaited, linger, client };
         self.outgoing_queries.running.insert(ltime, running);
         if let Some(note) = refused {
@@ -348,9 +349,9 @@ mod tests {
         let running = OpenQuery {
             id: 7,
             deadline: Instant::from_nanos(100),
-            acked: acks.then(SortedSet::new),
-            answered: SortedSet::new(),
-            awaited: SortedSet::new(),
+            acked: acks.then(BTreeSet::new),
+            answered: BTreeSet::new(),
+            awaited: BTreeSet::new(),
             linger: Duration::ZERO,
             client: Client::Application(CommandId(1)),
         };

@@ -8,6 +8,8 @@
 //! The invariant: nothing is guessed. If it cannot be said which nodes match, the set is empty, and the query takes its
 //! whole time.
 
+use std::collections::BTreeSet;
+
 use super::entry::Memory;
 use super::members::Members;
 use crate::command::QueryParams;
@@ -18,14 +20,13 @@ use crate::member::{Status, Tags};
 use crate::note::Note;
 use crate::text::Text;
 use crate::wire::serf::decode_meta;
-use villein_sorted::SortedSet;
 
 /// Names of the nodes that should answer. The error says that an expression is invalid, so that no node can match it,
 /// wherever the query is sent.
-pub(super) fn addressed(params: &QueryParams, members: &Members) -> Result<SortedSet<Text>, Note> {
+pub(super) fn addressed(params: &QueryParams, members: &Members) -> Result<BTreeSet<Text>, Note> {
     let count = usize::from(!params.nodes.is_empty()) + params.tags.len();
     let Some(mut allowance) = Allowance::new(count, limits::QUERY_EXPRESSIONS_TEXT) else {
-        return Ok(SortedSet::new());
+        return Ok(BTreeSet::new());
     };
     let mut expressions = Vec::new();
     for (tag, expr) in &params.tags {
@@ -33,7 +34,7 @@ pub(super) fn addressed(params: &QueryParams, members: &Members) -> Result<Sorte
             Ok(expression) => expressions.push((tag, expression)),
             Err(Refusal::Malformed(why)) => return Err(Note::FilterInvalid { expr: expr.clone(), why }),
             // Other nodes may have other bounds.
-            Err(Refusal::TooCostly(_)) => return Ok(SortedSet::new()),
+            Err(Refusal::TooCostly(_)) => return Ok(BTreeSet::new()),
         }
     }
     let is_meant = |identity: &Identity, status: Status| {

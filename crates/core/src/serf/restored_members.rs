@@ -23,8 +23,8 @@ use crate::snapshot::{Details, Restored};
 use crate::text::Text;
 use crate::time::{Duration, FIRST_DATE, Instant, Moment};
 use crate::wire::message::Cause;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use villein_sorted::SortedSet;
 
 /// Time for which a node that hears nobody waits for others that are silent. A host may be up minutes before its network.
 pub(super) const LONELY: Duration = Duration::from_mins(5);
@@ -98,7 +98,7 @@ impl Serf {
         }
 
         // A cluster that this node joins for the first time says nothing about the members of the snapshot.
-        let names: SortedSet<&[u8]> = names.collect();
+        let names: BTreeSet<&[u8]> = names.collect();
         if self.rejoining.names().any(|name| names.contains(name.as_bytes())) {
             self.rejoining.has_complete_state = true;
             self.sweep_soon(now);

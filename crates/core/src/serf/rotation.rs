@@ -13,9 +13,7 @@ use crate::limits;
 use crate::swim::Swim;
 use crate::text::Text;
 use crate::wire::serf::{decode_key_response, encode_key_request};
-use std::collections::VecDeque;
-use villein_sorted::SortedSet;
-
+use std::collections::{BTreeSet, VecDeque};
 /// Text for a member that gives no reason.
 const NO_REASON: &str = "failed without an error message";
 
@@ -82,7 +80,7 @@ impl Tally {
         let text = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
         // Old members may fill up a list with empty keys, and no keyring has a key twice.
         let keys = answer.keys.unwrap_or_default();
-        let keys: SortedSet<String> = keys.into_iter().filter(|key| !key.is_empty()).map(text).collect();
+        let keys: BTreeSet<String> = keys.into_iter().filter(|key| !key.is_empty()).map(text).collect();
         for key in keys {
             if report.keys.len() < limits::REPORTED_KEYS || report.keys.contains_key(&key) {
                 *report.keys.entry(key).or_default() += 1;
@@ -100,7 +98,7 @@ impl Tally {
     }
 
     /// The final report. `silent` are the members that were asked and did not answer.
-    fn report(mut self, silent: SortedSet<Text>) -> KeyReport {
+    fn report(mut self, silent: BTreeSet<Text>) -> KeyReport {
         self.report.nodes = self.report.responses + silent.len();
         self.report.silent = silent.into_iter().collect();
         self.report
@@ -172,7 +170,7 @@ impl Serf {
     }
 
     /// Ends an operation, because all members have answered or their time is over.
-    pub(super) fn on_rotated(&mut self, tally: Tally, silent: SortedSet<Text>, cx: &mut Cx<'_>) {
+    pub(super) fn on_rotated(&mut self, tally: Tally, silent: BTreeSet<Text>, cx: &mut Cx<'_>) {
         self.rotation.running -= 1;
         if tally.is_change {
             self.rotation.is_changing = false;

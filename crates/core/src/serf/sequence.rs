@@ -6,13 +6,14 @@
 //! take the gap for delivered. The invariant: in a node that stays no event waits longer than [`PATIENCE`], and events wait
 //! only behind a gap.
 
+use std::collections::BTreeMap;
+
 use super::Serf;
 use crate::cx::Cx;
 use crate::limits;
 use crate::member::Event;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Offer, UserEvent};
-use villein_sorted::SortedMap;
 
 /// Longest wait for a gap: as long as two nodes take to find what gossip has lost.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -22,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 pub(super) struct Sequence {
     /// All events of earlier times were heard, or waited for in vain; 0 before the first event.
     next: u64,
-    held: SortedMap<u64, Vec<Event>>,
+    held: BTreeMap<u64, Vec<Event>>,
     count: usize,
     /// End of the wait for the gap before the held events.
     until: Option<Instant>,

@@ -10,6 +10,8 @@
 //!
 //! The invariant: at most one probe of a member is under way.
 
+use std::collections::BTreeMap;
+
 use super::entry::Memory;
 use super::restored_members::LONELY;
 use super::{Due, Serf, restart_probe};
@@ -19,7 +21,6 @@ use crate::limits;
 use crate::swim::Swim;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Awaited members that are always probed together.
 const FEW: usize = 16;
@@ -33,7 +34,7 @@ pub(super) struct Sweep {
     /// Members that wait for room.
     queue: Vec<Text>,
     /// Members that are being probed, and since when.
-    probing: SortedMap<Text, Instant>,
+    probing: BTreeMap<Text, Instant>,
     /// Time at which the first state of another node arrived.
     contact: Option<Instant>,
     /// Whether the timer is set for a sweep before the periodic one.

@@ -1,5 +1,7 @@
 //! All that a snapshot file says: [`Restored`], which a plain node needs, and the records of its application.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::owner::Owner;
 use super::standing::Standing;
 use super::{Anomalies, Delivered, Known, Line, Record, Restored, lines};
@@ -7,7 +9,6 @@ use crate::limits::FORMER_MEMBERS;
 use crate::note::Note;
 use crate::text::Text;
 use crate::wire::message::{Offer, UserEvent};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Contents of a snapshot file.
 #[derive(Clone, Debug, Default)]
@@ -17,7 +18,7 @@ pub struct Snapshot {
     /// What the application has concluded from silence.
     pub standing: Standing,
     /// The application's texts about its generated files. Each was recorded after the changes of members that its file shows.
-    pub file_stamps: SortedMap<u64, Text>,
+    pub file_stamps: BTreeMap<u64, Text>,
     pub(crate) delivered: Delivered,
     /// The owner according to the file, and the node that starts with it.
     pub(crate) owner: Option<Owner>,
@@ -26,7 +27,7 @@ pub struct Snapshot {
     /// See [`Snapshot::is_key_unshared`].
     pub(crate) unshared_key: Option<u64>,
     /// Members that have left since the file was last compacted.
-    pub(crate) former: SortedSet<Text>,
+    pub(crate) former: BTreeSet<Text>,
 }
 
 impl Snapshot {
@@ -37,7 +38,7 @@ impl Snapshot {
         let mut torn = false;
         let mut left = false;
         let mut has_met_member = false;
-        let mut former = SortedSet::new();
+        let mut former = BTreeSet::new();
         for Line { number, bytes, is_whole, is_clean } in lines(bytes) {
             torn |= !is_whole || !is_clean;
             match Record::read(bytes, number) {

@@ -1,10 +1,11 @@
 //! The agent's own file about the store (store.md 5). With it, a voter grants leases even if its replica cannot start.
 
+use std::collections::BTreeSet;
+
 use super::list::{ListVersion, ReplicaId, VoterList};
 use super::{appended, encode};
 use crate::text::Text;
 use serde::{Deserialize, Serialize};
-use villein_sorted::SortedSet;
 use xxhash_rust::xxh64::xxh64;
 
 const MAGIC: &[u8] = b"villein voter 1\n";
@@ -26,7 +27,7 @@ pub struct Stored {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Divergence {
     /// Their hosts.
-    pub hosts: SortedSet<Text>,
+    pub hosts: BTreeSet<Text>,
     /// When this host first learned of it, in seconds since 1970.
     pub since: i64,
 }

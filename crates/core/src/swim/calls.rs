@@ -18,8 +18,8 @@ use crate::time::Instant;
 use crate::wire::message::{StreamMessage, Words};
 use crate::wire::native;
 use crate::wire::serf::{Side, StreamReader, StreamRefusal, encode_stream_err};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_sorted::SortedMap;
 
 /// Random number of one side of a call.
 type Number = [u8; Words::NUMBER];
@@ -27,7 +27,7 @@ type Number = [u8; Words::NUMBER];
 /// The open calls of a node.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    open: SortedMap<StreamId, Call>,
+    open: BTreeMap<StreamId, Call>,
 }
 
 #[derive(Debug)]

@@ -23,8 +23,8 @@ use crate::text::Text;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{Accusation, Message, Ping};
 use crate::wire::{Dialect, Peer};
+use std::collections::btree_map::Entry as MapEntry;
 use std::net::SocketAddr;
-use villein_sorted::Entry as MapEntry;
 
 /// Unanswered pings that a test takes. If a fifth of all packets is lost, a suspect that is there misses so many only
 /// once in two hundred tests.

@@ -26,9 +26,8 @@ use crate::wire::serf::{
 };
 use crate::wire::{Dialect, native};
 use std::cmp::Reverse;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
-use villein_sorted::SortedMap;
 
 /// Reason why the layer above wants an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +43,7 @@ pub(crate) enum Purpose {
 /// The streams of a node.
 #[derive(Debug, Default)]
 pub(super) struct Streams {
-    open: SortedMap<StreamId, Stream>,
+    open: BTreeMap<StreamId, Stream>,
     /// Number of open streams that peers opened.
     accepted: usize,
     /// Number of open streams with [`Role::Sweep`]. They have a limit of their own, so that they delay no exchange.
@@ -107,7 +106,7 @@ impl Streams {
     /// that has been silent for the longest time.
     fn least_needed(&self) -> Option<(StreamId, SocketAddr)> {
         let accepted = || self.open.iter().filter(|(id, _)| !id.is_dialed());
-        let mut held: SortedMap<IpAddr, usize> = SortedMap::new();
+        let mut held: BTreeMap<IpAddr, usize> = BTreeMap::new();
         for (_, stream) in accepted() {
             *held.entry(stream.peer.ip()).or_default() += 1;
         }

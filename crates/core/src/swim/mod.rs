@@ -74,8 +74,8 @@ use crate::timers::Timers;
 use crate::wire::message::{Accusation, Alive, Message, Source};
 use crate::wire::serf::{Codec, encode_meta};
 use crate::wire::{Dialect, Peer};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_sorted::SortedMap;
 
 /// Bytes that a message for the layer above needs in a datagram of its own, in addition to its body and the overhead.
 pub(crate) const USER_KIND: usize = 1;
@@ -147,13 +147,13 @@ pub(crate) struct Swim {
     reclaim_time: Duration,
     validate_node_names: bool,
     /// Suspicions by suspect. Every suspect has one, and no other node has.
-    suspicions: SortedMap<MemberIdx, Suspicion>,
+    suspicions: BTreeMap<MemberIdx, Suspicion>,
     /// Claims for the names of live nodes, by the holder of the name.
-    contests: SortedMap<MemberIdx, ConflictCheck>,
+    contests: BTreeMap<MemberIdx, ConflictCheck>,
     /// Times at which nodes that are gone were last told that they count as gone.
-    reminded: SortedMap<MemberIdx, Instant>,
+    reminded: BTreeMap<MemberIdx, Instant>,
     /// Times at which late suspicions of dead nodes were confirmed, within the last probe interval.
-    confirmed: SortedMap<MemberIdx, Instant>,
+    confirmed: BTreeMap<MemberIdx, Instant>,
     /// Order in which nodes get gossip.
     deck: Deck,
     awareness: Awareness,
@@ -199,10 +199,10 @@ impl Swim {
             leaving: false,
             sequence: 0,
             table: Table::default(),
-            suspicions: SortedMap::new(),
-            contests: SortedMap::new(),
-            reminded: SortedMap::new(),
-            confirmed: SortedMap::new(),
+            suspicions: BTreeMap::new(),
+            contests: BTreeMap::new(),
+            reminded: BTreeMap::new(),
+            confirmed: BTreeMap::new(),
             deck: Deck::default(),
             awareness: Awareness::new(config.profile.awareness_max_multiplier),
             timers: Timers::new(),

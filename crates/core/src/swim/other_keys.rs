@@ -14,8 +14,8 @@ use crate::member::WireAddr;
 use crate::note::Note;
 use crate::time::{Duration, Instant};
 use crate::wire::message::{PushNode, PushPull};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use villein_sorted::SortedMap;
 
 /// Time for which a peer must go on before it counts as a stranger. One that was away while the key was changed cannot
 /// read the first packets either, and gets the key within milliseconds.
@@ -28,7 +28,7 @@ const MISMATCH_MEMORY: Duration = Duration::from_mins(3);
 /// Hosts that sent something that no key of this node decrypts.
 #[derive(Debug, Default)]
 pub(super) struct KeyMismatches {
-    heard: SortedMap<IpAddr, KeyMismatch>,
+    heard: BTreeMap<IpAddr, KeyMismatch>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -56,22 +56,22 @@ impl KeyMismatches {
 #[derive(Debug, Default)]
 pub(super) struct EncryptionMismatches {
     /// When each has last answered or called without encryption.
-    keyless: SortedMap<IpAddr, Instant>,
+    keyless: BTreeMap<IpAddr, Instant>,
     /// When each has last called this node, which has no key, with encryption.
-    encrypted: SortedMap<IpAddr, Instant>,
+    encrypted: BTreeMap<IpAddr, Instant>,
     /// The number of those calls since the last silence.
     encrypted_calls: u32,
 }
 
 /// Records a host. Without room, it is not remembered.
-fn remember(hosts: &mut SortedMap<IpAddr, Instant>, host: IpAddr, now: Instant) {
+fn remember(hosts: &mut BTreeMap<IpAddr, Instant>, host: IpAddr, now: Instant) {
     hosts.retain(|_, last| now <= *last + MISMATCH_MEMORY);
     if hosts.len() < limits::STRANGERS || hosts.contains_key(&host) {
         hosts.insert(host, now);
     }
 }
 
-fn recent(hosts: &SortedMap<IpAddr, Instant>, now: Instant) -> impl Iterator<Item = IpAddr> + '_ {
+fn recent(hosts: &BTreeMap<IpAddr, Instant>, now: Instant) -> impl Iterator<Item = IpAddr> + '_ {
     hosts.iter().filter(move |(_, last)| now <= **last + MISMATCH_MEMORY).map(|(host, _)| *host)
 }
 

@@ -6,7 +6,6 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use villein_core::rng::Rng;
 use villein_core::time::Duration;
-use villein_sorted::StableSort;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 pub enum Partial {
@@ -106,6 +105,6 @@ impl Plan {
             let host = HostId(rng.below(self.roles.len()) as u32);
             self.steps.push(Step { number, at, host, operation: Partial::draw(time, rng) });
         }
-        self.steps.stable_sort_by_key(|step| step.at);
+        self.steps.sort_by_key(|step| step.at);
     }
 }

@@ -9,7 +9,6 @@ use crate::campaign::Verdict;
 use crate::say;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
-use villein_sorted::StableSort;
 
 /// Runs the plan in a file, or all plans in a directory, and returns whether every rule held.
 pub(super) fn check(path: &Path, options: &Options, is_traced: bool) -> bool {
@@ -45,7 +44,7 @@ fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
         return Ok(vec![path.to_owned()]);
     }
     let mut files = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    files.stable_sort();
+    files.sort();
     if files.is_empty() { Err(io::Error::other("the directory has no plans")) } else { Ok(files) }
 }
 

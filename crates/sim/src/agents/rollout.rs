@@ -3,6 +3,8 @@
 //! `exec` runs a script on the web servers, a tenth of them at a time. The script drains the service, restarts it, and ends
 //! the drain. No load balancer may have a server while its service is down.
 
+use std::collections::BTreeSet;
+
 use super::plan::{Plan, Role, Scope, Service, name, time};
 use super::rules::rest;
 use super::site::SiteWorld;
@@ -11,7 +13,6 @@ use crate::report::numbers::count;
 use crate::seed::Seed;
 use villein_agent::client::exec::Pace;
 use villein_core::time::Duration;
-use villein_sorted::SortedSet;
 
 const BALANCERS: usize = 2;
 
@@ -81,6 +82,6 @@ fn look(world: &SiteWorld<'_>) -> Result<usize, String> {
             time(world.now),
             name(host.id)
         )),
-        None => Ok(loaded().map(SortedSet::len).min().unwrap_or(0)),
+        None => Ok(loaded().map(BTreeSet::len).min().unwrap_or(0)),
     }
 }

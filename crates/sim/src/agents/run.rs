@@ -8,13 +8,13 @@ use super::site::{SiteHost, SiteWorld};
 use super::truth::State;
 use super::usage::Usage;
 use crate::network::HostId;
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use villein_agent::limits::STATUS_PAUSE;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
-use villein_sorted::SortedMap;
 
 /// Time between two checks of the rules.
 pub(super) const LOOK: Duration = Duration::from_millis(100);
@@ -44,7 +44,7 @@ const RESTART: Duration = Duration::from_secs(4);
 const MEMORY_MINUTES: u64 = 60;
 
 /// How often each thing came up, by name.
-pub(super) type Coverage = SortedMap<String, u64>;
+pub(super) type Coverage = BTreeMap<String, u64>;
 
 pub struct Outcome {
     pub violation: Option<Violation>,

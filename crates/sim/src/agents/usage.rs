@@ -1,15 +1,16 @@
 //! The settings and RPC commands that worlds use. A test compares them with their tables, so that no feature is forgotten.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 use villein_agent::io::ConfigFile;
 use villein_rpc::Decoder;
-use villein_sorted::SortedSet;
 
 /// Keys of settings, as in `exec.allow`, and names of commands.
 #[derive(Debug, Default)]
 pub(super) struct Usage {
-    settings: SortedSet<String>,
-    commands: SortedSet<String>,
+    settings: BTreeSet<String>,
+    commands: BTreeSet<String>,
 }
 
 impl Usage {

@@ -3,10 +3,9 @@
 
 use super::{Checker, Opinion, Scene, Verdict};
 use crate::network::HostId;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Agreement {
@@ -21,7 +20,7 @@ impl Checker for Agreement {
             let member = scene.world.node(host)?.local_member();
             Some((member.name.clone(), Running { host, opinion: scene.opinion(host, &member.name), member }))
         };
-        let running: SortedMap<Text, Running> = scene.running().filter_map(own).collect();
+        let running: BTreeMap<Text, Running> = scene.running().filter_map(own).collect();
         running.values().try_for_each(|viewer| self.compare(scene, viewer.host, &running))
     }
 }
@@ -35,7 +34,7 @@ struct Running {
 
 impl Agreement {
     /// Compares the members that one node sees with the nodes that run.
-    fn compare(&mut self, scene: &Scene<'_>, viewer: HostId, running: &SortedMap<Text, Running>) -> Verdict {
+    fn compare(&mut self, scene: &Scene<'_>, viewer: HostId, running: &BTreeMap<Text, Running>) -> Verdict {
         let Some(node) = scene.world.node(viewer) else { return Ok(()) };
         let opinions: HashMap<&[u8], Opinion> =
             node.standings().map(|one| (one.name, Opinion::from(&one))).collect();

@@ -1,13 +1,14 @@
 //! Only a node itself raises its incarnation: an incarnation that others know of it was once its own.
 
+use std::collections::BTreeMap;
+
 use super::{Change, Checker, Scene, Verdict};
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Authority {
     /// Highest incarnation that a process of this name ever had.
-    highest: SortedMap<Text, u32>,
+    highest: BTreeMap<Text, u32>,
     judged: u64,
 }
 

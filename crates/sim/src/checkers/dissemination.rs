@@ -3,6 +3,8 @@
 //! Gossip misses a few nodes, and push/pulls make up for it within a time limit. Two things hide an event on purpose: a
 //! join that ignores old events, and a later event of the same name, if both may be coalesced.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::once::Identity;
 use super::{Checker, Scene, Verdict};
 use crate::network::HostId;
@@ -12,15 +14,14 @@ use villein_core::io::Action;
 use villein_core::member::Event;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Dissemination {
     /// Events whose time limit has not passed yet.
-    spreading: SortedMap<Identity, Spread>,
-    known: SortedSet<Identity>,
+    spreading: BTreeMap<Identity, Spread>,
+    known: BTreeSet<Identity>,
     /// Number of different events with each name.
-    names: SortedMap<Text, usize>,
+    names: BTreeMap<Text, usize>,
     judged: u64,
 }
 
@@ -29,7 +30,7 @@ pub(super) struct Dissemination {
 struct Spread {
     began: Instant,
     /// Nodes without the event, each with the time since which its process runs.
-    missing: SortedMap<HostId, Instant>,
+    missing: BTreeMap<HostId, Instant>,
     may_be_merged: bool,
 }
 
@@ -91,7 +92,7 @@ impl Dissemination {
     fn look(&mut self, scene: &Scene<'_>) -> Verdict {
         let (now, time) = (scene.world.now(), scene.past.bounds().event());
         let is_over = |_: &Identity, spread: &mut Spread| spread.began + time <= now;
-        for (identity, spread) in self.spreading.take_if(is_over) {
+        for (identity, spread) in self.spreading.extract_if(.., is_over).collect::<Vec<_>>() {
             self.judged += u64::from(!self.is_excused(scene, &identity.1, &spread));
             self.check(scene, &identity, &spread)?;
         }

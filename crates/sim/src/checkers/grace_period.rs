@@ -3,13 +3,14 @@
 //!
 //! The rule is applied only if the network was calm, and nobody suspected the member, when it fell silent.
 
+use std::collections::BTreeMap;
+
 use super::{Change, Checker, Scene, Verdict};
 use crate::host::Drift;
 use crate::world::{Deed, Sight};
 use villein_core::member::State;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Time for which a host must refuse everything before its process counts as gone.
 const REFUSAL: Duration = Duration::from_secs(1);
@@ -17,7 +18,7 @@ const REFUSAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct GracePeriod {
     /// Members that are silent, each with the time from which on it may be called failed.
-    silent: SortedMap<Text, Instant>,
+    silent: BTreeMap<Text, Instant>,
     /// Last time at which a fault of the network was at work.
     stormy: Instant,
     judged: u64,

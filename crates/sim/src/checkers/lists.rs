@@ -6,19 +6,19 @@
 
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::world::Sight;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::io::Action;
 use villein_core::member::{Event, Member, MemberEventKind, Tags};
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 
 /// Address of a member, and its tags.
 type Place = (SocketAddr, Tags);
 
 /// Members as the application of a node knows them; `None` for a failed one, which stays in the list because the
 /// application may still be told that it left.
-type List = SortedMap<Text, Option<Place>>;
+type List = BTreeMap<Text, Option<Place>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Lists {

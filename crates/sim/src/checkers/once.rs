@@ -1,18 +1,19 @@
 //! No process delivers the same user event twice.
 
+use std::collections::BTreeSet;
+
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::world::Sight;
 use villein_core::io::Action;
 use villein_core::member::Event;
 use villein_core::text::Text;
-use villein_sorted::SortedSet;
 
 /// Identity of an event: Lamport time, name and payload.
 pub(super) type Identity = (u64, Text, Option<Box<[u8]>>);
 
 #[derive(Debug, Default)]
 pub(super) struct Once {
-    delivered: PerHost<SortedSet<Identity>>,
+    delivered: PerHost<BTreeSet<Identity>>,
     judged: u64,
 }
 

@@ -4,6 +4,8 @@
 //! The name and the tags of a process at the time of delivery decide whether the query is meant for it. The application
 //! of each host answers with its name.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::network::HostId;
 use crate::world::{Deed, Sight};
@@ -13,15 +15,14 @@ use villein_core::io::Action;
 use villein_core::member::{Event, QueryKey};
 use villein_core::text::Text;
 use villein_core::{Node, limits};
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Queries {
     /// Queries that an operator has asked and that have no key yet.
-    commands: SortedMap<CommandId, QueryParams>,
-    asked: SortedMap<QueryKey, Query>,
+    commands: BTreeMap<CommandId, QueryParams>,
+    asked: BTreeMap<QueryKey, Query>,
     /// Queries that were delivered to each process.
-    given: PerHost<SortedSet<QueryKey>>,
+    given: PerHost<BTreeSet<QueryKey>>,
     judged: u64,
 }
 
@@ -29,9 +30,9 @@ pub(super) struct Queries {
 struct Query {
     params: QueryParams,
     /// Names of the members to which it was delivered.
-    reached: SortedSet<Text>,
+    reached: BTreeSet<Text>,
     /// Names of the members that have acknowledged it, and of those that have answered.
-    heard: [SortedSet<Text>; 2],
+    heard: [BTreeSet<Text>; 2],
     is_over: bool,
 }
 
@@ -46,7 +47,7 @@ impl Checker for Queries {
             }
             Sight::Action(_, Action::Reply { id, reply: Reply::QueryStarted { key } }) => {
                 if let Some(params) = self.commands.remove(id) {
-                    let (reached, heard) = (SortedSet::new(), [SortedSet::new(), SortedSet::new()]);
+                    let (reached, heard) = (BTreeSet::new(), [BTreeSet::new(), BTreeSet::new()]);
                     self.asked.insert(*key, Query { params, reached, heard, is_over: false });
                 }
             }

@@ -8,12 +8,12 @@
 
 use super::{Checker, Scene, Verdict};
 use crate::world::Sight;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_core::io::Action;
 use villein_core::limits;
 use villein_core::note::Note;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// Length of the windows in which inputs and packets are counted.
 const WINDOW: Duration = Duration::from_secs(20);
@@ -33,7 +33,7 @@ pub(super) struct Quiet {
     /// Time since which there has always been an open connection, if there is one.
     connected: Option<Instant>,
     /// The members that have been handed a key since the last fault or command.
-    rekeyed: SortedSet<SocketAddr>,
+    rekeyed: BTreeSet<SocketAddr>,
     judged: u64,
 }
 

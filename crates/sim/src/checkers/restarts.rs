@@ -5,6 +5,8 @@
 //! know absences. One exception is left where older nodes are there too: a node that is down while another one announces
 //! its restart may first hear from an older node that the other has left.
 
+use std::collections::BTreeSet;
+
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::network::HostId;
 use crate::world::{Deed, Return, Sight};
@@ -12,14 +14,13 @@ use villein_core::command::Outage;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::SortedSet;
 
 #[derive(Debug, Default)]
 pub(super) struct Restarts {
     /// Last time at which something else than a restart was done.
     disturbed: Instant,
     /// Hosts that were restarted since the rule is applied; empty while it is not.
-    restarted: SortedSet<HostId>,
+    restarted: BTreeSet<HostId>,
     /// Members of each host before the first restart, and the state of its table when they were last compared.
     views: PerHost<(Vec<Member>, Option<u64>)>,
     judged: u64,

@@ -1,15 +1,16 @@
 //! A node that counts a member as gone counts it as alive again only at a higher incarnation than any at which it knew
 //! the member. This holds until the node forgets the member.
 
+use std::collections::BTreeMap;
+
 use super::{Change, Checker, PerHost, Scene, Verdict};
 use crate::world::Sight;
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Resurrection {
     /// For each observing node, the highest incarnation that it has known of each member that it counts as gone.
-    gone: PerHost<SortedMap<Text, u32>>,
+    gone: PerHost<BTreeMap<Text, u32>>,
     judged: u64,
 }
 

@@ -8,13 +8,13 @@ use super::{Change, Checker, PerHost, Scene, Verdict};
 use crate::bounds::{least_suspicion, longest_suspicion};
 use crate::network::HostId;
 use crate::world::Sight;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::io::{Action, Input};
 use villein_core::member::State;
 use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Suspicions {
@@ -25,7 +25,7 @@ pub(super) struct Suspicions {
 /// Suspicions of one node.
 #[derive(Debug, Default)]
 struct Suspecting {
-    suspects: SortedMap<Text, Suspicion>,
+    suspects: BTreeMap<Text, Suspicion>,
     /// Number of members that the node knew after its last input.
     nodes: usize,
     /// Number of members that it knows after the changes that have been weighed so far.

@@ -5,19 +5,20 @@
 //! The changes are read from the notes, which come at once. Events for the application are coalesced; see
 //! [`lists`](super::lists).
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Checker, PerHost, Scene, Verdict};
 use crate::world::Sight;
 use villein_core::io::Action;
 use villein_core::note::Note;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Transitions {
-    members: PerHost<SortedMap<Text, Stage>>,
+    members: PerHost<BTreeMap<Text, Stage>>,
     /// Members that the snapshot of each process has as away.
-    away: PerHost<SortedSet<Text>>,
+    away: PerHost<BTreeSet<Text>>,
     judged: u64,
 }
 
@@ -51,7 +52,7 @@ impl Checker for Transitions {
     rule!("members come and go in order");
 
     fn on_acquainted(&mut self, scene: &Scene<'_>) {
-        let all: SortedMap<Text, Stage> =
+        let all: BTreeMap<Text, Stage> =
             scene.running().map(|host| (scene.world.host(host).name().clone(), Stage::Here)).collect();
         for host in scene.running() {
             self.members.of(host).clone_from(&all);

@@ -6,6 +6,7 @@
 use super::isolated::{self, IsolatedAgent};
 use super::{SEPARATOR, catalog, pieces, twins};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use villein_agent::config::File;
 use villein_agent::io::{Conn, ConnEvent, FileContents, Input};
@@ -14,7 +15,6 @@ use villein_core::config::Config as NodeConfig;
 use villein_core::member::WireAddr;
 use villein_core::note::Level;
 use villein_core::time::Duration;
-use villein_sorted::SortedMap;
 
 /// Kinds of pieces: the body of an answer to the open request, a whole response, a part of one, and a line of events.
 const BODY: u8 = 0;
@@ -67,7 +67,7 @@ pub fn docker(bytes: &[u8]) {
 }
 
 impl Site {
-    fn start(stored: SortedMap<String, Vec<u8>>) -> Site {
+    fn start(stored: BTreeMap<String, Vec<u8>>) -> Site {
         // An agent on loopback would accept local addresses.
         let node =
             NodeConfig { addr: WireAddr::from_ip(Ipv4Addr::new(10, 0, 0, 1).into()), ..twins::settings(0) };
@@ -81,7 +81,7 @@ impl Site {
 
     /// The site after this input.
     fn after(bytes: &[u8]) -> Site {
-        let mut site = Site::start(SortedMap::new());
+        let mut site = Site::start(BTreeMap::new());
         for (how, piece) in pieces(bytes) {
             site.agent.pass(Duration::from_secs(PAUSES[usize::from(how >> 6)]));
             site.take(how & 7, piece);

@@ -4,12 +4,12 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::{SEPARATOR, pieces, twins};
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use villein_agent::api::consul::CONSUL_CONN;
 use villein_agent::config::Settings;
 use villein_agent::io::{Conn, ConnEvent, Input};
 use villein_core::time::Duration;
-use villein_sorted::SortedMap;
 
 /// Seconds that pass before a piece arrives.
 const PAUSES: [u64; 4] = [0, 0, 5, 70];
@@ -38,7 +38,7 @@ pub fn http(bytes: &[u8]) {
 fn run(bytes: &[u8]) -> IsolatedAgent {
     // With a damaged voter file the agent waits for its store, so it parses requests for keys.
     let settings = Settings { snapshot_path: Some("/s".into()), ..isolated::config(twins::settings(1)) };
-    let mut agent = IsolatedAgent::with_files(settings, SortedMap::from([("/s.voter".to_owned(), vec![0])]));
+    let mut agent = IsolatedAgent::with_files(settings, BTreeMap::from([("/s.voter".to_owned(), vec![0])]));
     for conn in &CONNECTIONS[1..] {
         accept(&mut agent, *conn);
     }

@@ -5,7 +5,7 @@
 //! probe may go anywhere but to an instance that the agent announces.
 
 use super::Progress;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use villein_agent::Agent;
 use villein_agent::config::entry::handler::Handler;
@@ -21,7 +21,6 @@ use villein_core::limits;
 use villein_core::note::Level;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 pub(super) struct IsolatedAgent {
     agent: Agent,
@@ -36,7 +35,7 @@ pub(super) struct IsolatedAgent {
     /// Configuration files that the agent finds when it reads them again.
     pub(super) files: Vec<ConfigFile>,
     /// Bytes written to each client.
-    pub(super) written: SortedMap<u64, Vec<u8>>,
+    pub(super) written: BTreeMap<u64, Vec<u8>>,
     /// Answers to DNS questions that came as datagrams.
     pub(super) answers: Vec<Vec<u8>>,
     /// Contents of the events file.
@@ -46,15 +45,15 @@ pub(super) struct IsolatedAgent {
     /// Bytes written to resolvers on connections.
     pub(super) answered: Vec<u8>,
     /// Clients whose connections the agent has closed.
-    pub(super) closed: SortedSet<u64>,
+    pub(super) closed: BTreeSet<u64>,
     /// Exit status of the agent, after it has ended.
     pub(super) exit: Option<u8>,
     /// Number of commands that it has started.
     pub(super) spawned: usize,
     /// Requests to Unix sockets that are still open, by their numbers.
-    pub(super) unix_requests: SortedMap<u64, String>,
+    pub(super) unix_requests: BTreeMap<u64, String>,
     /// The files of an agent that [has some](IsolatedAgent::with_files), by path.
-    pub(super) stored: Option<SortedMap<String, Vec<u8>>>,
+    pub(super) stored: Option<BTreeMap<String, Vec<u8>>>,
 }
 
 /// Answer of the environment to an action.
@@ -99,12 +98,12 @@ impl IsolatedAgent {
     }
 
     /// Starts an agent that finds the `stored` files.
-    pub(super) fn with_files(settings: Settings, stored: SortedMap<String, Vec<u8>>) -> IsolatedAgent {
+    pub(super) fn with_files(settings: Settings, stored: BTreeMap<String, Vec<u8>>) -> IsolatedAgent {
         IsolatedAgent::start(settings.into(), Some(stored))
     }
 
     /// Builds and starts an agent as the binary does.
-    fn start(setup: Setup, stored: Option<SortedMap<String, Vec<u8>>>) -> IsolatedAgent {
+    fn start(setup: Setup, stored: Option<BTreeMap<String, Vec<u8>>>) -> IsolatedAgent {
         let addr = setup.settings.advertised();
         let agent = Agent::new(setup, [7; 32], Snapshot::default(), Instant::ORIGIN);
         let mut agent = IsolatedAgent {
@@ -116,15 +115,15 @@ impl IsolatedAgent {
             waiting: VecDeque::new(),
             may_probe: Vec::new(),
             files: Vec::new(),
-            written: SortedMap::new(),
+            written: BTreeMap::new(),
             answers: Vec::new(),
             events: Vec::new(),
             page: Vec::new(),
             answered: Vec::new(),
-            closed: SortedSet::new(),
+            closed: BTreeSet::new(),
             exit: None,
             spawned: 0,
-            unix_requests: SortedMap::new(),
+            unix_requests: BTreeMap::new(),
             stored,
         };
         agent.give(Input::Started);

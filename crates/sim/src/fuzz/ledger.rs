@@ -3,6 +3,8 @@
 //!
 //! Two rules are checked here: a command is answered once, and an event is delivered once to each process.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::network::HostId;
 use crate::world::{Deed, Sight, Watcher, World};
 use villein_core::command::{CommandId, Reply};
@@ -10,7 +12,6 @@ use villein_core::io::Action;
 use villein_core::member::Event;
 use villein_core::note::Note;
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Notes of a node that cannot read the messages of another, or whose messages the other cannot read.
 const COMPLAINTS: [&str; 5] =
@@ -18,12 +19,12 @@ const COMPLAINTS: [&str; 5] =
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    waiting: SortedMap<CommandId, HostId>,
-    answered: SortedSet<CommandId>,
+    waiting: BTreeMap<CommandId, HostId>,
+    answered: BTreeSet<CommandId>,
     /// Events and queries by host, Lamport time and name.
-    heard: SortedSet<(HostId, u64, Text)>,
+    heard: BTreeSet<(HostId, u64, Text)>,
     /// Hosts that have reported why they cannot communicate with another.
-    complained: SortedSet<HostId>,
+    complained: BTreeSet<HostId>,
     notes: Vec<(HostId, Note)>,
 }
 

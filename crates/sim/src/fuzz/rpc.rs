@@ -3,6 +3,8 @@
 //! The first byte says whether the client has done the handshake, and the length of the pieces in which its bytes
 //! arrive. The other bytes are what it sends.
 
+use std::collections::BTreeMap;
+
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
 use villein_agent::io::{Caller, Conn, ConnEvent, Input};
@@ -10,7 +12,6 @@ use villein_core::time::Duration;
 use villein_rpc::framing::Limits;
 use villein_rpc::request::{Handshake, Stream};
 use villein_rpc::{Decoder, FrameError, Objects, Request, RequestHeader, ResponseHeader};
-use villein_sorted::SortedMap;
 
 /// Client that follows the protocol, and client that sends the fuzzed bytes.
 const HONEST: u64 = 1;
@@ -69,7 +70,7 @@ fn requests(bytes: &[u8], length: usize) -> (Vec<(RequestHeader, Request)>, Opti
 
 /// Starts an agent with a client that subscribes to everything.
 fn agent() -> IsolatedAgent {
-    let mut agent = IsolatedAgent::with_files(isolated::config(twins::settings(2)), SortedMap::new());
+    let mut agent = IsolatedAgent::with_files(isolated::config(twins::settings(2)), BTreeMap::new());
     for client in [HONEST, STRANGE] {
         let from = twins::addr(client as u8);
         let event = ConnEvent::Client { from, caller: Caller::Owner };

@@ -2,11 +2,12 @@
 //!
 //! The first byte chooses whether the node rejoins after a leave. The other bytes are the file.
 
+use std::collections::BTreeSet;
+
 use super::twins::{NAME, Twins, addr, settings};
 use villein_core::config::Config;
 use villein_core::snapshot::Restored;
 use villein_core::time::Duration;
-use villein_sorted::SortedSet;
 
 /// Checks that the node starts and works, and that it keeps the valid part of the snapshot.
 pub fn snapshot(bytes: &[u8]) {
@@ -18,7 +19,7 @@ pub fn snapshot(bytes: &[u8]) {
     twins.pass(Duration::from_secs(1));
     let after = Restored::parse(&twins.file, rejoin_after_leave);
     assert!(!after.torn && after.oddities.len() <= before.oddities.len(), "{:?}", after.oddities);
-    let names = |restored: &Restored| -> SortedSet<_> {
+    let names = |restored: &Restored| -> BTreeSet<_> {
         restored.alive.iter().chain(&restored.failed).map(|(name, _)| name.clone()).collect()
     };
     let mut known = names(&before);

@@ -2,11 +2,12 @@
 //!
 //! Each kind of fault strikes half of the rough worlds and draws from a random stream of its own.
 
+use std::collections::BTreeSet;
+
 use crate::seed::Seed;
 use clap::ValueEnum;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -150,7 +151,7 @@ pub(super) struct Episode {
 #[derive(Debug)]
 pub(super) struct Faults {
     pub(super) mix: FaultMix,
-    pub(super) struck: SortedSet<Fault>,
+    pub(super) struck: BTreeSet<Fault>,
     pub(super) episodes: Vec<Episode>,
 }
 
@@ -164,7 +165,7 @@ impl Faults {
         time: Duration,
         (from, until): (Instant, Instant),
     ) -> Faults {
-        let mut faults = Faults { mix, struck: SortedSet::new(), episodes: Vec::new() };
+        let mut faults = Faults { mix, struck: BTreeSet::new(), episodes: Vec::new() };
         for fault in Fault::ALL {
             let mut rng = seed.rng(&format!("fault {fault:?}"));
             let count = 1 + rng.below(6);

@@ -19,8 +19,8 @@ use crate::report::numbers::{count, seconds};
 use crate::say;
 use crate::seed::Seed;
 use faults::Fault;
+use std::collections::BTreeMap;
 use std::sync::Mutex;
-use villein_sorted::SortedMap;
 
 /// Purpose, in one line.
 pub const ABOUT: &str = "check that leases stay exclusive in many small clusters with injected faults";
@@ -31,8 +31,8 @@ const WHOLE: u64 = 200;
 #[derive(Default)]
 struct Tally {
     verdict: Verdict,
-    struck: SortedMap<Fault, u64>,
-    checked: SortedMap<&'static str, u64>,
+    struck: BTreeMap<Fault, u64>,
+    checked: BTreeMap<&'static str, u64>,
     time: f64,
     inputs: u64,
 }

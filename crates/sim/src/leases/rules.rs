@@ -3,9 +3,10 @@
 //! The oracle sees claims: a host claims a lease from the moment at which it is told that it holds it, until it has
 //! stopped, or until the end that it was told, on its own clock. Nothing else that hosts believe matters.
 
+use std::collections::BTreeMap;
+
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Longest time from the end of one holder's work to the next one's beginning, if somebody waits.
 pub(super) const HAND_OVER: Duration = Duration::from_millis(200);
@@ -32,7 +33,7 @@ struct Lease {
 /// Claims so far, and how often each rule was applied.
 #[derive(Debug, Default)]
 pub(super) struct Oracle {
-    leases: SortedMap<Text, Lease>,
+    leases: BTreeMap<Text, Lease>,
     /// Times that a host has begun the work of the duty.
     begun: u32,
     /// Whether a voter has lost its disk and the time of day. Then numbers may begin anew.
@@ -40,7 +41,7 @@ pub(super) struct Oracle {
     /// The first time that a lease had no quorum behind it.
     pub(super) lapse: Option<(Instant, String)>,
     /// How often each rule was applied.
-    pub(super) checked: SortedMap<&'static str, u64>,
+    pub(super) checked: BTreeMap<&'static str, u64>,
 }
 
 impl Oracle {

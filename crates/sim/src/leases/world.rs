@@ -3,6 +3,8 @@
 //! It drives the state machines as an agent does, with commands that run under leases, their guards, disks and clocks.
 //! A world has a time of trouble and a time of peace; in peace each lease must find a holder soon.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::duty::{Duty, Site};
 use super::faults::{Fault, FaultMix, Faults};
 use super::guards::Guard;
@@ -20,7 +22,6 @@ use villein_core::lease::{
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Largest deviation of a clock that leases allow, in microseconds per second.
 const DRIFT: usize = 100_000;
@@ -30,8 +31,8 @@ const DRIFT: usize = 100_000;
 pub(super) struct Outcome {
     pub(super) broken: Option<String>,
     pub(super) hosts: usize,
-    pub(super) struck: SortedSet<Fault>,
-    pub(super) checked: SortedMap<&'static str, u64>,
+    pub(super) struck: BTreeSet<Fault>,
+    pub(super) checked: BTreeMap<&'static str, u64>,
     pub(super) time: Duration,
     pub(super) inputs: u64,
 }
@@ -73,7 +74,7 @@ pub(super) struct Host {
     pub(super) is_paused: bool,
     pub(super) held: Vec<Scheduled>,
     alarm: Instant,
-    pub(super) works: SortedMap<WantId, Work>,
+    pub(super) works: BTreeMap<WantId, Work>,
     next_id: WantId,
     /// Packets that it got and sent as a voter.
     packets: u64,
@@ -96,7 +97,7 @@ impl Host {
             is_paused: false,
             held: Vec::new(),
             alarm: Instant::NEVER,
-            works: SortedMap::new(),
+            works: BTreeMap::new(),
             next_id: 0,
             packets: 0,
             boot: 0,
@@ -275,7 +276,7 @@ impl World {
     fn agree_on_the_next(&self, name: &Text) -> bool {
         let known = self.hosts.iter().filter_map(|host| host.leases.as_ref()?.known()).flatten();
         let first = known.filter(|known| known.name == name).map(|known| known.waiting.first().copied());
-        first.collect::<SortedSet<_>>().len() == 1
+        first.collect::<BTreeSet<_>>().len() == 1
     }
 
     /// Counts what idle leases cost.

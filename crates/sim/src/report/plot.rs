@@ -3,7 +3,6 @@
 use super::axis::{Axis, Scale};
 use super::canvas::{self, Chart, Legend, Look, PIXEL, Point, SAMPLE};
 use std::cmp::Reverse;
-use villein_sorted::StableSort;
 
 const HEIGHT: i32 = 430 * PIXEL;
 
@@ -116,7 +115,7 @@ impl Plot {
         let looks = canvas::looks(self.series.iter().map(|series| series.is_reference));
         let series: Vec<(&Series, Look)> = self.series.iter().zip(looks).collect();
         let mut families: Vec<_> = series.chunk_by(|_, (next, _)| next.is_reference).collect();
-        families.stable_sort_by_key(|family| {
+        families.sort_by_cached_key(|family| {
             let end = family[0].0.points.iter().rev().find_map(|point| y.place(point.1));
             end.map(|place| Reverse((y.share(place) * 400.0).round() as i32))
         });

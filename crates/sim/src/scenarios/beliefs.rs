@@ -1,11 +1,12 @@
 //! Number of members that each node counts as live, over time.
 
+use std::collections::BTreeSet;
+
 use crate::network::HostId;
 use crate::progress;
 use crate::statistics::quantile;
 use crate::world::{Watcher, World};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// Counts of some nodes, taken once a second.
 #[derive(Debug)]
@@ -14,12 +15,12 @@ pub(super) struct Beliefs {
     /// Seconds since the start, each with the lowest, the median and the highest count.
     pub(super) counts: Vec<(f64, [f64; 3])>,
     /// All counts that any node had.
-    pub(super) distinct: SortedSet<usize>,
+    pub(super) distinct: BTreeSet<usize>,
 }
 
 impl Beliefs {
     pub(super) fn from(now: Instant) -> Beliefs {
-        Beliefs { begin: now, counts: Vec::new(), distinct: SortedSet::new() }
+        Beliefs { begin: now, counts: Vec::new(), distinct: BTreeSet::new() }
     }
 
     /// Runs the world and asks these hosts every second, until all of them count `wanted` members or `limit` is over.

@@ -2,6 +2,8 @@
 //!
 //! Whole agents would need several times the memory and time, and send nothing more.
 
+use std::collections::BTreeMap;
+
 use crate::agenda::Agenda;
 use crate::host::addr;
 use crate::network::HostId;
@@ -14,7 +16,6 @@ use villein_core::io::{Action as NodeAction, StreamId};
 use villein_core::member::{CallNews, Event};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Stands for what the agent puts before a message in a call: its kind and its length.
 const ENVELOPE: [u8; 3] = [0; 3];
@@ -25,12 +26,12 @@ const FIRST_VERSION: u64 = UNIX_SECONDS * 1000;
 
 pub(super) struct Catalogs {
     all: Vec<Catalog>,
-    hosts: SortedMap<Text, HostId>,
+    hosts: BTreeMap<Text, HostId>,
     ticks: Agenda<HostId>,
     /// The deadline of each catalog that is in `ticks`.
     planned: Vec<Option<Instant>>,
-    dialing: SortedMap<CommandId, RequestId>,
-    calls: SortedMap<(HostId, StreamId), RequestId>,
+    dialing: BTreeMap<CommandId, RequestId>,
+    calls: BTreeMap<(HostId, StreamId), RequestId>,
     /// Number of calls so far: comparisons and fetches.
     pub(super) requests: usize,
     /// Time at which a list has last changed in any catalog.
@@ -62,7 +63,7 @@ impl Watcher for Mail {
 impl Catalogs {
     /// Starts a catalog on each host, which has the lists of all hosts already.
     pub(super) fn start(world: &mut World, seed: &Seed, lists: &[List]) -> Catalogs {
-        let hosts: SortedMap<Text, HostId> =
+        let hosts: BTreeMap<Text, HostId> =
             world.hosts().map(|(id, host)| (host.name().clone(), id)).collect();
         let peer =
             |(name, id): (&Text, &HostId)| Peer { name: name.clone(), addr: addr(*id), role: Role::Live };
@@ -75,8 +76,8 @@ impl Catalogs {
             hosts: hosts.clone(),
             ticks: Agenda::default(),
             planned: vec![None; hosts.len()],
-            dialing: SortedMap::new(),
-            calls: SortedMap::new(),
+            dialing: BTreeMap::new(),
+            calls: BTreeMap::new(),
             requests: 0,
             changed: world.now(),
         };

@@ -1,5 +1,7 @@
 //! Healthy members that are reported as failed because other members are slow: the experiment of the Lifeguard paper.
 
+use std::collections::BTreeSet;
+
 use super::{Request, Size};
 use crate::cluster::Cluster;
 use crate::network::{Change, HostId};
@@ -12,7 +14,6 @@ use villein_core::io::Action;
 use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::SortedSet;
 
 /// Length of the time with slow members in one run.
 const RUN: Duration = Duration::from_secs(120);
@@ -20,8 +21,8 @@ const RUN: Duration = Duration::from_secs(120);
 /// Results of one or more runs.
 #[derive(Clone, Debug, Default)]
 struct Outcome {
-    slow: SortedSet<HostId>,
-    slow_names: SortedSet<Text>,
+    slow: BTreeSet<HostId>,
+    slow_names: BTreeSet<Text>,
     /// Number of times that any member reported a healthy one as failed.
     false_positives: u64,
     /// Number of times that a healthy member did so.

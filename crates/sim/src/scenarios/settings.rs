@@ -1,5 +1,7 @@
 //! How a cluster that a user runs or plans would behave, compared with the same cluster with the default settings.
 
+use std::collections::BTreeMap;
+
 use super::arguments::{LATENCIES, PERCENT, within};
 use super::{ClusterArguments, Request, Size};
 use crate::bounds::Bounds;
@@ -16,7 +18,6 @@ use villein_core::io::Action;
 use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// The zones of a cluster, over which its nodes are spread evenly.
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -105,7 +106,7 @@ impl Watcher for Traffic {
 /// Members that are reported as failed, with the nodes that report it and the times.
 #[derive(Default)]
 struct FailureReports {
-    tellers: SortedMap<Text, SortedMap<HostId, Instant>>,
+    tellers: BTreeMap<Text, BTreeMap<HostId, Instant>>,
     /// Members that were reported as failed while no other report was active.
     victims: u64,
 }
@@ -316,8 +317,7 @@ fn crash(
 ) -> Option<(f64, f64)> {
     let (host, begin) = (cluster.hosts[number], cluster.world.now());
     let name = cluster.world.host(host).name().clone();
-    let reporter_count =
-        |obituaries: &FailureReports| obituaries.tellers.get(&name).map_or(0, SortedMap::len);
+    let reporter_count = |obituaries: &FailureReports| obituaries.tellers.get(&name).map_or(0, BTreeMap::len);
     if reporter_count(obituaries) > 0 {
         return None;
     }
@@ -328,7 +328,7 @@ fn crash(
     progress::run_while("a crash", &mut cluster.world, limit, obituaries, |_, obituaries| {
         reporter_count(obituaries) < survivors
     });
-    let tellers = obituaries.tellers.get(&name).into_iter().flat_map(SortedMap::values);
+    let tellers = obituaries.tellers.get(&name).into_iter().flat_map(BTreeMap::values);
     let mut after: Vec<f64> = tellers.map(|at| at.since(begin).as_secs_f64()).collect();
     after.resize(survivors, f64::INFINITY);
     cluster.world.act(Deed::Start(host));

@@ -6,6 +6,7 @@
 use super::agent::Agent;
 use super::setups::{LEASE_TIME, NAMES, index_of};
 use super::world::World;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use villein_core::store::{
@@ -14,7 +15,6 @@ use villein_core::store::{
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 use villein_store::{Decision, Hosts, Reconfiguration, View};
 
 /// The leader's shortest pause between two polls, on a slow clock.
@@ -181,10 +181,10 @@ impl World {
             own: self.hosts[at].disk.replica.expect("a leader has a replica"),
             list,
             hosts: &hosts,
-            maintenance: &SortedSet::new(),
+            maintenance: &BTreeSet::new(),
             log_version: LogVersion::LATEST,
             matched: list.seats.iter().map(matched).collect(),
-            copied_at: SortedMap::new(),
+            copied_at: BTreeMap::new(),
             is_settled: true,
             outputs: Vec::new(),
         };

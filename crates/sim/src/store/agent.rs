@@ -1,5 +1,7 @@
 //! What an agent does around its `Link`: the voter file, the member list and the packets. `holder` drives its leases.
 
+use std::collections::BTreeMap;
+
 use super::faults::PlantedBug;
 use super::replica::ReplicaEvent;
 use super::world::{Scheduled, Service, World, address};
@@ -11,7 +13,6 @@ use villein_core::store::{
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 pub(super) struct Agent {
     pub(super) pid: u64,
@@ -20,7 +21,7 @@ pub(super) struct Agent {
     pub(super) wants: [WantId; 2],
     pub(super) frozen_until: Instant,
     pub(super) leaving_since: Option<Instant>,
-    members: SortedMap<Text, Member>,
+    members: BTreeMap<Text, Member>,
     /// Whether the link leads, and has the present members.
     has_hosts: bool,
     /// The machine whose packet is being handled.

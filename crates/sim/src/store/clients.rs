@@ -2,6 +2,8 @@
 //!
 //! They use one pair of keys after another, so that each history stays short. A recovery may lose writes, so it ends all of them.
 
+use std::collections::BTreeMap;
+
 use super::agent::AgentEvent;
 use super::faults::PlantedBug;
 use super::history::{Cell, History, Step};
@@ -13,7 +15,6 @@ use villein_core::store::kv::{
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 const SECOND: Duration = Duration::from_secs(1);
 const TTL: Duration = *limits::TTL.start();
@@ -23,11 +24,11 @@ const SETTLING: u32 = 30;
 
 #[derive(Default)]
 pub(super) struct Clients {
-    pairs: SortedMap<u64, Pair>,
+    pairs: BTreeMap<u64, Pair>,
     /// The requests that are open, each with the process ID of its agent.
-    calls: SortedMap<u64, (u64, Call)>,
+    calls: BTreeMap<u64, (u64, Call)>,
     /// The sessions with a short TTL, each with the time at which its last confirmed renewal was requested.
-    renewed: SortedMap<SessionId, Instant>,
+    renewed: BTreeMap<SessionId, Instant>,
 }
 
 #[derive(Default)]

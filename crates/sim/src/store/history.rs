@@ -2,10 +2,11 @@
 //!
 //! The verdict is that of a published checker, which sees only requests and responses. Tests of real agents use it too.
 
+use std::collections::BTreeSet;
+
 use todc_utils::WGLChecker;
 use todc_utils::linearizability::history::{Action, History as Actions};
 use todc_utils::specifications::Specification;
-use villein_sorted::SortedSet;
 
 /// A key: its value, and the session that holds it. Values are never reused, so equal cells have equal indexes.
 pub type Cell = Option<(u64, Option<u128>)>;
@@ -86,7 +87,7 @@ impl History {
     pub fn is_linearizable(&self) -> bool {
         let open =
             (0..self.operations.len()).filter(|number| self.operations[*number].has_succeeded.is_none());
-        let (events, mut called) = (self.events.iter().copied().chain(open), SortedSet::new());
+        let (events, mut called) = (self.events.iter().copied().chain(open), BTreeSet::new());
         let action = |number: usize| {
             let kind = if called.insert(number) { Action::Call } else { Action::Response };
             (number, kind(self.operations[number].clone()))
@@ -100,7 +101,7 @@ impl History {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Model {
     cells: [Cell; 2],
-    ended: SortedSet<u128>,
+    ended: BTreeSet<u128>,
 }
 
 impl Model {

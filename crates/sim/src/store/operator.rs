@@ -1,5 +1,7 @@
 //! The operator: runs the commands, and keeps the promise that a recovery asks for.
 
+use std::collections::BTreeSet;
+
 use super::agent::AgentEvent;
 use super::faults::Fault;
 use super::rules::{Check, describe};
@@ -7,7 +9,6 @@ use super::world::{Machine, Scheduled, Service, World, address};
 use villein_core::store::{Command, Host, Link, Outcome, Phase, Request, Role, Seat, VoterList};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 #[derive(Default)]
 pub(super) struct Operator {
@@ -83,7 +84,7 @@ impl World {
     pub(super) fn pin(&mut self, at: usize) {
         let hosts = self.choose(|machine| machine.service == Service::Active && machine.config.may_vote);
         let count = [1, 3, 3, 3, 5, 7][self.rng.below(6)].min(hosts.len().saturating_sub(1) | 1);
-        let names: SortedSet<Text> =
+        let names: BTreeSet<Text> =
             hosts.iter().take(count).map(|at| self.machines[*at].config.name.clone()).collect();
         self.operator.has_pinned_one |= count == 1;
         self.ask(at, Request::Pin(names.into_iter().collect()));

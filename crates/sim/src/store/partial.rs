@@ -7,13 +7,13 @@ use super::agent::AgentEvent;
 use super::faults::Fault;
 use super::rules::{Check, describe};
 use super::world::{Cut, Machine, Scheduled, World};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::store::kv::{
     Change, Found, Op, Outcome, Query, Read, Request, Scope, Session, SessionId, Verb, limits,
 };
 use villein_core::store::{Link, Position, Seat};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 use villein_store::read;
 
 const STEP: Duration = Duration::from_millis(100);
@@ -38,7 +38,7 @@ const COPIED_VALUES: usize = 24;
 const SLOW_LINK: u64 = 3000;
 
 /// The outcomes of the requests that this file makes; `None` while one is open.
-pub(super) type Calls = SortedMap<u64, Option<Outcome>>;
+pub(super) type Calls = BTreeMap<u64, Option<Outcome>>;
 
 /// A client that repeats each operation until it succeeds.
 struct Prober {

@@ -1,12 +1,13 @@
 //! All machines are restored, and one voter from a later backup than the others. That takes back what was committed, so only
 //! these rules hold: no later write is lost, the difference is reported, and the copy of the minority is kept and replaced.
 
+use std::collections::BTreeMap;
+
 use super::partial::{PAUSE, SERVED, set};
 use super::rules::Check;
 use super::world::{Files, World};
 use villein_core::store::{Link, Position, Role, Seat};
 use villein_core::time::Duration;
-use villein_sorted::SortedMap;
 
 const RULES: &[Check] = &[Check::AcknowledgedIsStored, Check::DifferenceIsReported, Check::MinorityIsRebuilt];
 
@@ -74,7 +75,7 @@ impl World {
         }
     }
 
-    fn expect_rebuild(&mut self, ahead: usize, voters: &[usize], mut kept: SortedMap<usize, usize>) {
+    fn expect_rebuild(&mut self, ahead: usize, voters: &[usize], mut kept: BTreeMap<usize, usize>) {
         let is_reported = self.wait(REPORTED, |world| world.machines[ahead].stored().divergence.is_some());
         self.oracle.check(Check::DifferenceIsReported, is_reported, || format!("h{ahead} has no record"));
 
@@ -94,7 +95,7 @@ impl World {
     }
 
     /// How many logs each of these voters has set aside. A clone that succeeds one rightly sets aside the log of its original.
-    fn kept_logs(&self, voters: &[usize]) -> SortedMap<usize, usize> {
+    fn kept_logs(&self, voters: &[usize]) -> BTreeMap<usize, usize> {
         voters.iter().map(|at| (*at, self.machines[*at].files.store.kept)).collect()
     }
 }

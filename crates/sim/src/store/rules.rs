@@ -3,11 +3,11 @@
 use super::holder::SLOTS;
 use super::world::{Machine, World};
 use crate::holders::Claim;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use villein_core::lease::Grip;
 use villein_core::store::{ListVersion, Phase, ReplicaId, Role, Seat, Status, VoterList};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 use villein_store::read;
 
 /// The limit of a handover on a slow clock, and of a leave without a successor.
@@ -35,22 +35,22 @@ pub(super) struct Oracle {
     pub(super) broken: Option<String>,
     /// The first violation of `GrantsOutlast`, with its time. The world goes on, to show what follows from it.
     pub(super) lapse: Option<(Instant, String)>,
-    pub(super) checked: SortedMap<Check, u64>,
+    pub(super) checked: BTreeMap<Check, u64>,
     /// Set once a world has left the guarantee, in which only these rules still hold.
     pub(super) only: Option<&'static [Check]>,
     /// Every list that a replica has published.
-    pub(super) lists: SortedMap<ListVersion, VoterList>,
+    pub(super) lists: BTreeMap<ListVersion, VoterList>,
     /// The highest token of each slot of each lease.
     pub(super) tokens: [[u64; SLOTS]; 2],
     /// The newest epoch that a replica was ordered to begin, and whether only one was.
     pub(super) epoch: (u32, bool),
     /// The machine of each replica, and the replicas that a fault has destroyed.
-    pub(super) homes: SortedMap<ReplicaId, usize>,
-    pub(super) destroyed: SortedSet<ReplicaId>,
+    pub(super) homes: BTreeMap<ReplicaId, usize>,
+    pub(super) destroyed: BTreeSet<ReplicaId>,
     /// A committed index that was seen on the disk of each replica.
-    stored: SortedMap<ReplicaId, u64>,
+    stored: BTreeMap<ReplicaId, u64>,
     /// A hash of the state after each entry.
-    states: SortedMap<ListVersion, u64>,
+    states: BTreeMap<ListVersion, u64>,
 }
 
 pub(super) fn voters(list: &VoterList) -> usize {

@@ -2,6 +2,8 @@
 //!
 //! The operator helps only where the manual asks for that: with a lost quorum, and with a voter that is gone for good.
 
+use std::collections::BTreeSet;
+
 use super::agent::AgentEvent;
 use super::faults::Fault;
 use super::rules::{Check, describe, voters};
@@ -9,7 +11,6 @@ use super::world::{Machine, Service, World};
 use villein_core::store::{Link, Phase, Request, Role, Seat, VoterList};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::SortedSet;
 
 const STEP: Duration = Duration::from_secs(1);
 
@@ -169,7 +170,7 @@ impl World {
             let least = in_service.len().min(size).saturating_sub(1) | 1;
             require(count % 2 == 1 && (least..=size).contains(&count), "the number of voters is wrong")?;
             let zones = |machines: &[&Machine]| {
-                machines.iter().map(|machine| machine.zone).collect::<SortedSet<_>>().len()
+                machines.iter().map(|machine| machine.zone).collect::<BTreeSet<_>>().len()
             };
             let is_spread = zones(&seated) >= zones(&in_service).min(count);
             require(is_spread || eligible.iter().any(|machine| machine.is_ephemeral), "a zone has no voter")?;

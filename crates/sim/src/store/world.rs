@@ -14,6 +14,7 @@ use crate::holders::guard::Guard;
 use crate::host::Drift;
 use crate::say;
 use crate::seed::Seed;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use villein_core::lease::Grip;
@@ -21,7 +22,6 @@ use villein_core::rng::Rng;
 use villein_core::store::{Config, Link};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 const START: Instant = Instant::from_nanos(1 << 40);
 
@@ -47,8 +47,8 @@ pub(super) struct Options {
 pub(super) struct Outcome {
     pub(super) broken: Option<String>,
     pub(super) hosts: usize,
-    pub(super) struck: SortedSet<Fault>,
-    pub(super) checked: SortedMap<Check, u64>,
+    pub(super) struck: BTreeSet<Fault>,
+    pub(super) checked: BTreeMap<Check, u64>,
     pub(super) time: Duration,
     pub(super) events: u64,
     /// A hash of all packets and their times.
@@ -141,7 +141,7 @@ pub(super) struct World {
     pub(super) is_long: bool,
     pub(super) clients: Clients,
     pub(super) faults: Vec<Fault>,
-    pub(super) struck: SortedSet<Fault>,
+    pub(super) struck: BTreeSet<Fault>,
     pub(super) cuts: Vec<Cut>,
     /// Bytes per second that streams carry to each machine, if that is limited.
     pub(super) bandwidth: Option<u64>,
@@ -208,7 +208,7 @@ impl World {
             is_long,
             clients: Clients::default(),
             faults,
-            struck: SortedSet::new(),
+            struck: BTreeSet::new(),
             cuts: Vec::new(),
             bandwidth: None,
             calls: Calls::new(),

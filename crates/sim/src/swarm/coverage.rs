@@ -1,6 +1,8 @@
 //! Coverage of a campaign. It fails the campaign if a fault never struck, a note never appeared or a rule was never
 //! applied, because then the campaign proves nothing about them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::faults::Fault;
 use crate::checkers::Court;
 use crate::network::Strikes;
@@ -8,7 +10,6 @@ use crate::world::{Sight, Watcher, World};
 use clap::ValueEnum;
 use villein_core::io::Action;
 use villein_core::note::Note;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Number of worlds from which on every fault and rule must have come up.
 const WORLDS_FOR_RULES: u64 = 200;
@@ -70,15 +71,15 @@ const BEYOND: [(&str, &[&str]); 5] = [
 /// Number of times that each fault, note and rule came up.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Coverage {
-    faults: SortedMap<Fault, u64>,
-    notes: SortedMap<&'static str, u64>,
-    rules: SortedMap<&'static str, u64>,
+    faults: BTreeMap<Fault, u64>,
+    notes: BTreeMap<&'static str, u64>,
+    rules: BTreeMap<&'static str, u64>,
     strikes: Strikes,
 }
 
 impl Coverage {
     /// Counts the faults that are planned in a world.
-    pub(super) fn plan(&mut self, faults: SortedSet<Fault>) {
+    pub(super) fn plan(&mut self, faults: BTreeSet<Fault>) {
         for fault in faults {
             *self.faults.entry(fault).or_default() += 1;
         }
@@ -97,7 +98,7 @@ impl Coverage {
     }
 
     pub(super) fn merge(&mut self, other: &Coverage) {
-        let add = |into: &mut SortedMap<&'static str, u64>, from: &SortedMap<&'static str, u64>| {
+        let add = |into: &mut BTreeMap<&'static str, u64>, from: &BTreeMap<&'static str, u64>| {
             for (name, count) in from {
                 *into.entry(name).or_default() += count;
             }
@@ -109,7 +110,7 @@ impl Coverage {
     }
 
     /// Faults, notes and rules that should have come up in so many worlds, apart from the faults that were left out.
-    pub(super) fn gaps(&self, worlds: u64, without: &SortedSet<Fault>) -> Vec<String> {
+    pub(super) fn gaps(&self, worlds: u64, without: &BTreeSet<Fault>) -> Vec<String> {
         if worlds < WORLDS_FOR_RULES {
             return Vec::new();
         }
@@ -170,8 +171,8 @@ mod tests {
     #[test]
     fn uncovered_items_are_named() {
         let mut coverage = Coverage::default();
-        coverage.plan(SortedSet::from([Fault::Loss]));
-        let gaps = coverage.gaps(WORLDS_FOR_NOTES, &SortedSet::from([Fault::Part]));
+        coverage.plan(BTreeSet::from([Fault::Loss]));
+        let gaps = coverage.gaps(WORLDS_FOR_NOTES, &BTreeSet::from([Fault::Part]));
         for (gap, is_named) in [
             ("fault kill", true),
             ("fault loss", false),
@@ -184,7 +185,7 @@ mod tests {
 
     #[test]
     fn smaller_campaigns_may_miss_notes_but_no_faults() {
-        let gaps = |worlds| Coverage::default().gaps(worlds, &SortedSet::default());
+        let gaps = |worlds| Coverage::default().gaps(worlds, &BTreeSet::default());
         assert_eq!(gaps(WORLDS_FOR_RULES - 1), [""; 0]);
 
         let gaps = gaps(WORLDS_FOR_NOTES - 1);

@@ -1,6 +1,8 @@
 //! Plan of the faults. Each kind draws from its own random stream, so that one kind can be left out while everything
 //! else happens as before.
 
+use std::collections::BTreeSet;
+
 use crate::host::Drift;
 use crate::network::{Chance, Change, HostId, Loss, Transport, Weather};
 use crate::seed::Seed;
@@ -11,7 +13,6 @@ use villein_core::crypto::Key;
 use villein_core::rng::Rng;
 use villein_core::text::Secret;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// Time in which a process has announced its absence and has left, with any profile.
 const LONGEST_LEAVE: Duration = Duration::from_secs(15);
@@ -87,7 +88,7 @@ fn up_to(rng: &mut Rng, most: f64) -> Chance {
 /// Parameters for the plan of the faults of a world.
 pub(super) struct Faults<'a> {
     pub(super) seed: &'a Seed,
-    pub(super) without: &'a SortedSet<Fault>,
+    pub(super) without: &'a BTreeSet<Fault>,
     /// Hosts that faults may strike.
     pub(super) hosts: &'a [HostId],
     /// Hosts that take the names of others.
@@ -111,8 +112,8 @@ struct Episode {
 
 impl Faults<'_> {
     /// Plans all faults, and returns the kinds that will strike.
-    pub(super) fn plan(&self, world: &mut World) -> SortedSet<Fault> {
-        let mut struck = SortedSet::new();
+    pub(super) fn plan(&self, world: &mut World) -> BTreeSet<Fault> {
+        let mut struck = BTreeSet::new();
         let mut weather = Vec::new();
         for fault in Fault::value_variants() {
             let mut rng = self.seed.rng(&format!("fault {fault:?}"));
@@ -209,7 +210,7 @@ impl Faults<'_> {
 
     /// Combines all weather faults into one [`Weather`] for each period.
     fn plan_weather(&self, episodes: &[Episode], world: &mut World) {
-        let turns: SortedSet<Instant> =
+        let turns: BTreeSet<Instant> =
             episodes.iter().flat_map(|episode| [episode.from, episode.until]).collect();
         for turn in turns {
             let mut weather = Weather::CALM;

@@ -3,6 +3,8 @@
 //!
 //! For thousands of nodes that time is more than an hour, so a large world goes on as soon as it is at peace.
 
+use std::collections::BTreeSet;
+
 use super::coverage::Coverage;
 use super::faults::{Fault, Faults};
 use super::options::Options;
@@ -18,7 +20,6 @@ use villein_core::rng::Rng;
 use villein_core::snapshot::Restored;
 use villein_core::text::Secret;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// Time in which a cluster forms before the first fault.
 const FORMING: Duration = Duration::from_secs(15);
@@ -57,7 +58,7 @@ struct Trial {
 pub(super) fn live(
     seed: &Seed,
     options: Options,
-    without: &SortedSet<Fault>,
+    without: &BTreeSet<Fault>,
     watch: &mut impl Watcher,
 ) -> Outcome {
     let mut court = Court::new(checkers::all());
@@ -94,7 +95,7 @@ pub(super) fn live(
 /// Digest of everything that the nodes of a seed do during the faults.
 pub(super) fn digest(seed: &Seed) -> Digest {
     let (mut trial, _, heal) =
-        Trial::begin(seed, Options::draw(seed, None), &SortedSet::new(), &mut Court::default());
+        Trial::begin(seed, Options::draw(seed, None), &BTreeSet::new(), &mut Court::default());
     let mut digest = Digest::default();
     trial.world.run_for(heal, &mut digest);
     digest
@@ -135,9 +136,9 @@ impl Trial {
     fn begin(
         seed: &Seed,
         options: Options,
-        without: &SortedSet<Fault>,
+        without: &BTreeSet<Fault>,
         court: &mut Court,
-    ) -> (Trial, SortedSet<Fault>, Duration) {
+    ) -> (Trial, BTreeSet<Fault>, Duration) {
         let mut trial = Trial::new(seed, options);
         if trial.options.is_large() {
             trial.start_crowd(court);

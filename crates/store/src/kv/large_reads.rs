@@ -4,11 +4,10 @@
 //! before its agent would blame the quorum.
 
 use super::Ticket;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use villein_core::store::kv::Query;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// Weight beyond which a read is large: about 2,000 small keys. The longest single value stays below it, and never waits.
 pub(super) const LARGE: usize = 1 << 20;
@@ -26,7 +25,7 @@ const QUEUE: usize = 1024;
 #[derive(Debug, Default)]
 pub(super) struct LargeReads {
     queue: VecDeque<Waiting>,
-    tickets: SortedSet<Ticket>,
+    tickets: BTreeSet<Ticket>,
     spent: usize,
 }
 

@@ -2,8 +2,9 @@
 //!
 //! Invariant: all pages of a result are from one state of the store.
 
+use std::collections::BTreeMap;
+
 use super::Ticket;
-use villein_sorted::SortedMap;
 
 use villein_core::store::kv::{Answer, Answers, Error, Found, Page, ReplicaDetails, batches, limits};
 use villein_core::text::Text;
@@ -18,8 +19,8 @@ const KEPT_FOR: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(super) struct Outbox {
     /// Each answer has the number of its question.
-    answers: SortedMap<Recipient, Vec<(u64, Answer)>>,
-    results: SortedMap<Ticket, Kept>,
+    answers: BTreeMap<Recipient, Vec<(u64, Answer)>>,
+    results: BTreeMap<Ticket, Kept>,
     pub(super) page_bytes: usize,
 }
 
@@ -39,7 +40,7 @@ struct Kept {
 
 impl Default for Outbox {
     fn default() -> Outbox {
-        Outbox { answers: SortedMap::new(), results: SortedMap::new(), page_bytes: limits::MESSAGE }
+        Outbox { answers: BTreeMap::new(), results: BTreeMap::new(), page_bytes: limits::MESSAGE }
     }
 }
 

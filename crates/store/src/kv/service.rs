@@ -3,6 +3,8 @@
 //! Invariant: a consistent read or a renewal is answered only after a quorum has confirmed, since its arrival, that this replica
 //! leads. No clock is involved.
 
+use std::collections::BTreeMap;
+
 use super::Ticket;
 use super::large_reads::{self, LargeReads, Waiting};
 use super::outbox::Outbox;
@@ -19,7 +21,6 @@ use villein_core::store::kv::{
 use villein_core::store::{LogVersion, encode};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Weight of the writes that are not applied yet, and of the questions that wait for the next confirmation.
 const BACKLOG: usize = 16 << 20;
@@ -51,7 +52,7 @@ struct Leader {
     term: u64,
     timers: Timers,
     /// The writes that are not applied yet, and their total weight.
-    proposed: SortedMap<Ticket, Proposal>,
+    proposed: BTreeMap<Ticket, Proposal>,
     proposed_weight: usize,
     /// The round whose `ReadIndex` request is under way, and the questions that have arrived since it began.
     confirming: Round,
@@ -75,7 +76,7 @@ struct Question {
 /// The questions that share one confirmation.
 #[derive(Debug, Default)]
 struct Round {
-    questions: SortedMap<Ticket, Question>,
+    questions: BTreeMap<Ticket, Question>,
     weight: usize,
     /// Set once it is confirmed: the entry that their answers must reflect.
     read_index: Option<u64>,

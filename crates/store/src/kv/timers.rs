@@ -2,20 +2,21 @@
 //!
 //! Invariant: a timer starts when this leader first sees its subject, so no change of leader shortens one.
 
+use std::collections::BTreeMap;
+
 use super::Data;
 use crate::state::Command;
 use crate::voters::Hosts;
 use villein_core::store::kv::SessionId;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Time for which a session without a TTL outlasts its host.
 const ORPHANED: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    sessions: SortedMap<SessionId, Timer>,
-    delays: SortedMap<u64, Timer>,
+    sessions: BTreeMap<SessionId, Timer>,
+    delays: BTreeMap<u64, Timer>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,11 +2,12 @@
 //!
 //! Invariant: a watch that is lost, or whose end is, is reported as missing at its agent's next ping.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Ticket;
 use villein_core::store::kv::{ListedWatch, Scope};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Watches in all. Further ones are repeated after each ping, which amounts to polling.
 const WATCHES: usize = 250_000;
@@ -16,8 +17,8 @@ const SILENCE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
-    watches: SortedMap<Ticket, Watch>,
-    by_scope: SortedSet<(Scope, Ticket)>,
+    watches: BTreeMap<Ticket, Watch>,
+    by_scope: BTreeSet<(Scope, Ticket)>,
     sweep_at: Instant,
 }
 
@@ -48,7 +49,7 @@ impl Watchers {
 
     /// Keeps the listed watches, and ends the others that are older than the ping. Returns the numbers of the missing ones.
     pub(super) fn on_ping(&mut self, ping: Ticket, listed: &[ListedWatch], now: Instant) -> Vec<u64> {
-        let mut unlisted: SortedSet<Ticket> =
+        let mut unlisted: BTreeSet<Ticket> =
             self.watches.range(ping.earlier()).map(|(ticket, _)| *ticket).collect();
         let mut missing = Vec::new();
         for &ListedWatch { number, index } in listed {
@@ -97,7 +98,11 @@ impl Watchers {
     pub(super) fn expire(&mut self, now: Instant) {
         if self.sweep_at <= now {
             self.sweep_at = now + SILENCE;
-            for (ticket, watch) in self.watches.take_if(|_, watch| now.since(watch.heard_at) >= SILENCE) {
+            for (ticket, watch) in self
+                .watches
+                .extract_if(.., |_, watch| now.since(watch.heard_at) >= SILENCE)
+                .collect::<Vec<_>>()
+            {
                 self.by_scope.remove(&(watch.scope, ticket));
             }
         }

@@ -4,6 +4,8 @@
 //! copies is the better one. Invariant: a replica is rebuilt only if a majority of the voters agrees with the leader and no other
 //! replica is missing, and its log is kept.
 
+use std::collections::BTreeMap;
+
 use super::fitness::{Fault, is_quorum};
 use super::{Action, Replica};
 use crate::digest::METHOD;
@@ -14,7 +16,6 @@ use raft::{Raft, StateRole, Storage};
 use villein_core::store::{Position, ReplicaId, Role, Seat, ToAgent};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Pause between two digests of a follower, and between two reports of a difference. A leader that was deposed without knowing it
 /// may lack committed entries, so the first report also waits this long, by which time it has stepped down.
@@ -31,8 +32,8 @@ pub(super) struct Comparison {
     send_at: Instant,
     differs_from_leader: bool,
     /// On the leader: the last agreement with each follower, and the followers that have differed.
-    agreements: SortedMap<ReplicaId, Observation>,
-    differences: SortedMap<ReplicaId, Difference>,
+    agreements: BTreeMap<ReplicaId, Observation>,
+    differences: BTreeMap<ReplicaId, Difference>,
 }
 
 #[derive(Clone, Copy, Debug)]

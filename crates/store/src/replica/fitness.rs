@@ -6,10 +6,9 @@
 use crate::log::Log;
 use raft::Raft;
 use raft::eraftpb::{Message, MessageType};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use villein_core::store::ReplicaId;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Time for which a fault must last. It covers a call in each direction at a round trip of 400 ms.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -51,7 +50,7 @@ pub(super) struct Fitness {
     applied: u64,
     /// When an entry was last applied, or none was waiting.
     progressed_at: Instant,
-    answered_at: SortedMap<ReplicaId, Instant>,
+    answered_at: BTreeMap<ReplicaId, Instant>,
     test: Option<TcpTest>,
     /// The earliest time for a long heartbeat.
     test_at: Instant,
@@ -64,7 +63,7 @@ pub(super) struct Fitness {
 pub(super) struct TcpFailures {
     count: u32,
     /// The voters that were up meanwhile.
-    voters: SortedSet<ReplicaId>,
+    voters: BTreeSet<ReplicaId>,
 }
 
 impl TcpFailures {
@@ -91,7 +90,7 @@ struct Unsynced {
 struct TcpTest {
     since: Instant,
     /// The followers that have not passed it, each with the last entry that it had stored before.
-    pending: SortedMap<ReplicaId, u64>,
+    pending: BTreeMap<ReplicaId, u64>,
     /// Whether something has failed for want of TCP. Otherwise the test can only end the backoff.
     has_cause: bool,
 }
@@ -122,7 +121,7 @@ impl Fitness {
             unsynced: VecDeque::new(),
             applied: raft.store().applied(),
             progressed_at: now,
-            answered_at: SortedMap::new(),
+            answered_at: BTreeMap::new(),
             test: None,
             test_at: now,
             transfer_overdue_at: None,

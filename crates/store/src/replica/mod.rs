@@ -23,6 +23,8 @@ mod unowned;
 mod upgrade;
 mod writes;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use self::comparison::Comparison;
 use self::currency::Currency;
 use self::election::{ELECTION, ElectionTimer};
@@ -48,7 +50,6 @@ use villein_core::store::{
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Time between two heartbeats.
 const TICK: Duration = Duration::from_millis(150);
@@ -96,7 +97,7 @@ pub struct Replica {
     reported: Option<Status>,
     report_at: Instant,
     /// Hosts of replicas that this one's list does not have yet.
-    senders: SortedMap<ReplicaId, Text>,
+    senders: BTreeMap<ReplicaId, Text>,
     repeats: Repeats,
     transfers: Transfers,
     keeps_entries_until: Instant,
@@ -104,7 +105,7 @@ pub struct Replica {
     offered: Option<State>,
     service: Service,
     hosts: Hosts,
-    maintenance: SortedSet<Text>,
+    maintenance: BTreeSet<Text>,
     relay: Relay,
     currency: Currency,
     /// These three are set while this replica leads.
@@ -165,14 +166,14 @@ impl Replica {
             writes: Writes::default(),
             reported: None,
             report_at: now,
-            senders: SortedMap::new(),
+            senders: BTreeMap::new(),
             repeats: Repeats::default(),
             transfers: Transfers::default(),
             keeps_entries_until: now,
             offered: None,
             service: Service::default(),
             hosts: Hosts::new(),
-            maintenance: SortedSet::new(),
+            maintenance: BTreeSet::new(),
             relay: Relay::default(),
             currency: Currency::default(),
             reconfiguration: None,

@@ -1,12 +1,13 @@
 //! Times the leader's entries, to tell whether the store works and which replicas do (store.md 12).
 
+use std::collections::BTreeMap;
+
 use super::{Action, Replica};
 use crate::kv::probe;
 use crate::log::Log;
 use raft::{Raft, StateRole};
 use villein_core::store::{Observation, ReplicaId, Replication, Role, Seat, ToAgent};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Pause between two reports of an unchanged observation.
 const REPEAT: Duration = Duration::from_secs(5);
@@ -18,7 +19,7 @@ pub(super) struct Observer {
     appended: Sample,
     applied: Sample,
     commit: Awaited,
-    replicas: SortedMap<ReplicaId, Awaited>,
+    replicas: BTreeMap<ReplicaId, Awaited>,
     changing_since: Option<Instant>,
     reported: Option<(Box<Observation>, Instant)>,
 }
@@ -63,7 +64,7 @@ impl Observer {
             appended: start,
             applied: start,
             commit: Awaited::default(),
-            replicas: SortedMap::new(),
+            replicas: BTreeMap::new(),
             changing_since: None,
             reported: None,
         }

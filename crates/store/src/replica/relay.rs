@@ -5,10 +5,11 @@
 //!
 //! Invariant: only the route changes. The leader serves a forwarded question like any other, so it is as consistent.
 
+use std::collections::BTreeMap;
+
 use villein_core::store::ReplicaId;
 use villein_core::store::kv::Asks;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Time for which an agent must search. One that reaches the leader finds it in a round trip.
 const SEARCH: Duration = Duration::from_millis(300);
@@ -27,7 +28,7 @@ const AGENTS: usize = 10_000;
 pub(super) struct Relay {
     term: u64,
     leader: ReplicaId,
-    agents: SortedMap<u64, Agent>,
+    agents: BTreeMap<u64, Agent>,
     sweep_at: Instant,
 }
 

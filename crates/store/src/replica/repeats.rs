@@ -6,12 +6,13 @@
 //! No pause suits every bandwidth. So a bulky append is followed by long heartbeats, which cannot overtake it, and is repeated only
 //! once one of them has come back.
 
+use std::collections::BTreeMap;
+
 use super::fitness::long_context;
 use raft::eraftpb::{Message, MessageType};
 use villein_core::store::kv::limits::DATAGRAM;
 use villein_core::store::{ReplicaId, SEATS};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// The pause before a repetition doubles from the first to the second.
 const PAUSE: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
@@ -21,7 +22,7 @@ const BULKY: usize = 8 << 10;
 
 /// The last long append for each follower.
 #[derive(Debug, Default)]
-pub(super) struct Repeats(SortedMap<ReplicaId, Sent>);
+pub(super) struct Repeats(BTreeMap<ReplicaId, Sent>);
 
 #[derive(Debug)]
 struct Sent {

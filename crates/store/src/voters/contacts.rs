@@ -1,10 +1,11 @@
 //! What the leader has heard from the agents of hosts. It polls those with a seat, and others only while it could use them.
 
+use std::collections::BTreeMap;
+
 use super::View;
 use villein_core::store::{HostReport, Poll, Seat, Status, ToAgent};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Pause between two polls of a host that something waits for.
 pub(super) const URGENT: Duration = Duration::from_millis(250);
@@ -26,7 +27,7 @@ const INVITED: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Contacts(SortedMap<Text, Contact>);
+pub(super) struct Contacts(BTreeMap<Text, Contact>);
 
 #[derive(Clone, Debug, Default)]
 struct Contact {

@@ -18,12 +18,12 @@ use self::requests::Served;
 use self::selection::{Candidate, select, standby};
 use self::steps::Confirmations;
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use villein_core::store::{
     Host, HostReport, Intent, LogVersion, Phase, Poll, ReplicaId, Role, Seat, Step, ToAgent, VoterList,
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Silence after which a replica no longer counts towards a quorum.
 const DOWN: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ const IDLE: Duration = Duration::from_secs(1);
 /// Pause between two transfers of the leadership. The log takes no entries during one.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(2);
 
-pub type Hosts = SortedMap<Text, Host>;
+pub type Hosts = BTreeMap<Text, Host>;
 
 /// What the replica knows, and where polls and responses go.
 pub struct View<'a> {
@@ -47,13 +47,13 @@ pub struct View<'a> {
     pub list: &'a VoterList,
     pub hosts: &'a Hosts,
     /// The members that are drained, shutting down, away or gone.
-    pub maintenance: &'a SortedSet<Text>,
+    pub maintenance: &'a BTreeSet<Text>,
     /// Includes an upgrade that is not committed yet.
     pub log_version: LogVersion,
     /// The last index that each replica has stored.
-    pub matched: SortedMap<ReplicaId, u64>,
+    pub matched: BTreeMap<ReplicaId, u64>,
     /// When each replica that is receiving a snapshot has last acknowledged a part.
-    pub copied_at: SortedMap<ReplicaId, Instant>,
+    pub copied_at: BTreeMap<ReplicaId, Instant>,
     /// Whether the log has no later list.
     pub is_settled: bool,
     pub outputs: Vec<ToAgent>,
@@ -69,7 +69,7 @@ pub enum Decision {
 #[derive(Clone, Debug, Default)]
 pub struct Reconfiguration {
     term: u64,
-    peers: SortedMap<ReplicaId, Peer>,
+    peers: BTreeMap<ReplicaId, Peer>,
     contacts: Contacts,
     confirmations: Confirmations,
     served: Served,

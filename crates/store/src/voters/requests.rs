@@ -2,7 +2,7 @@
 
 use super::selection::useful_size;
 use super::{Decision, Reconfiguration, SILENT, View};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use villein_core::limits::LEASE_VOTERS;
 use villein_core::store::{
     Intent, ListVersion, Margin, Phase, Progress, ProgressDetails, Refusal, Request, Role, Seat, ToAgent,
@@ -10,7 +10,6 @@ use villein_core::store::{
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Time in which a replica that runs has answered a heartbeat.
 const ANSWERING: Duration = Duration::from_millis(200);
@@ -195,7 +194,7 @@ impl Reconfiguration {
         if !votes || !list.pins.is_empty() {
             return Some(list.size);
         }
-        let (matched, copied_at) = (view.matched.clone(), SortedMap::new());
+        let (matched, copied_at) = (view.matched.clone(), BTreeMap::new());
         let mut after = View { list, matched, copied_at, outputs: Vec::new(), ..*view };
         let target = self.target(&mut after);
         view.outputs.append(&mut after.outputs);

@@ -3,9 +3,10 @@
 //! Invariant: a voter is replaced only by a better candidate, so that choosing again changes nothing. Their number falls only
 //! if an operator asks for that.
 
+use std::collections::BTreeSet;
+
 use villein_core::store::{Role, Seat, VoterList};
 use villein_core::text::Text;
-use villein_sorted::SortedSet;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate<'a> {
@@ -62,7 +63,7 @@ impl Candidate<'_> {
 
 /// The next voters, one for each host. The candidates include the present ones.
 pub(super) fn select<'a>(list: &VoterList, mut candidates: Vec<Candidate<'a>>) -> Vec<Candidate<'a>> {
-    let present: SortedSet<&Text> =
+    let present: BTreeSet<&Text> =
         list.seats.iter().filter(|seat| seat.votes).map(|seat| &seat.name).collect();
     let count = if list.pins.is_empty() {
         let size = usize::from(list.size);

@@ -6,17 +6,17 @@
 use super::selection::Candidate;
 use super::{Decision, Reconfiguration, Target, View};
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use villein_core::store::{HostReport, Phase, Role, Seat, Step, VoterList};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, StableSort};
 
 /// The old voters that have confirmed one generation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Confirmations {
     generation: u64,
     /// When the earlier grants of each have ended, on the leader's clock.
-    grants_end: SortedMap<Text, Instant>,
+    grants_end: BTreeMap<Text, Instant>,
     /// The highest ballot that any of them has seen.
     ballot: u64,
 }
@@ -81,7 +81,7 @@ impl Confirmations {
         let is_old_voter = |host: &Text| list.seats.iter().any(|seat| is_old(seat) && seat.name == *host);
         let mut ends: Vec<Instant> =
             self.grants_end.iter().filter(|(host, _)| is_old_voter(host)).map(|(_, end)| *end).collect();
-        ends.stable_sort();
+        ends.sort();
         ends.get(count.saturating_sub(1)).copied()
     }
 }

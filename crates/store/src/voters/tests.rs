@@ -1,16 +1,17 @@
 //! The decisions of one leader, from what it hears. `cargo xtask sim store` checks where they lead.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::*;
 use crate::tests::{list, seat};
 use villein_core::store::{HostDetails, Progress, Refusal, Request};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The leader `a`, whose replica IDs are the letters of their hosts.
 struct Leader {
     reconfiguration: Reconfiguration,
     list: VoterList,
     hosts: Hosts,
-    maintenance: SortedSet<Text>,
+    maintenance: BTreeSet<Text>,
     now: Instant,
     log_version: LogVersion,
     outputs: Vec<ToAgent>,
@@ -38,7 +39,7 @@ impl Leader {
             reconfiguration: Reconfiguration::new(1),
             list: VoterList { seats, phase: Phase::Stable, leader: id("a"), pins: Vec::new(), ..list() },
             hosts: voters.iter().chain(others).map(host).map(|host| (host.name.clone(), host)).collect(),
-            maintenance: SortedSet::new(),
+            maintenance: BTreeSet::new(),
             now: Instant::ORIGIN,
             log_version: LogVersion::FIRST,
             outputs: Vec::new(),
@@ -71,7 +72,7 @@ impl Leader {
             hosts: &self.hosts,
             maintenance: &self.maintenance,
             matched: self.list.seats.iter().map(|seat| (seat.id, self.list.version.index)).collect(),
-            copied_at: SortedMap::new(),
+            copied_at: BTreeMap::new(),
             is_settled: true,
             log_version: self.log_version,
             outputs: Vec::new(),
@@ -313,9 +314,9 @@ fn leaders_agree_whether_or_not_they_know_a_dead_voter() {
             own: 9,
             list: &list,
             hosts: &known.iter().map(host).collect(),
-            maintenance: &SortedSet::new(),
-            matched: SortedMap::new(),
-            copied_at: SortedMap::new(),
+            maintenance: &BTreeSet::new(),
+            matched: BTreeMap::new(),
+            copied_at: BTreeMap::new(),
             is_settled: true,
             log_version: LogVersion::FIRST,
             outputs: Vec::new(),

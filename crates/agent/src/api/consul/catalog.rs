@@ -12,6 +12,7 @@ use crate::model::service::{Health, Instance, Provider, ServiceName};
 use crate::records::discovery::entries::Entries;
 use crate::records::discovery::index::{Index, Topic};
 use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::Node;
 use villein_core::catalog::Definition;
@@ -19,7 +20,6 @@ use villein_core::coordinate::Coordinate;
 use villein_core::member::{Member, MemberHead};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// All that decides the body of a response, beside the state of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -131,7 +131,7 @@ impl Filter {
             all.into_iter().filter(|host| host.health != Health::Gone && has_meta(&host.member)).collect();
         hosts.retain(|host| node.barred().all(|name| *name != host.member.name));
         if let Some(origin) = self.near.as_ref().and_then(|name| node.coordinate(name)) {
-            hosts.stable_sort_by_key(|host| {
+            hosts.sort_by_cached_key(|host| {
                 let member = &host.member;
                 let is_origin = self.near.as_ref() == Some(&member.name);
                 (
@@ -186,10 +186,10 @@ pub(super) struct Catalog {
 struct ServiceTags {
     /// The number of hosts whose instances are in `by_name`, and later in `sorted`.
     visited: usize,
-    by_name: SortedMap<ServiceName, SortedSet<String>>,
+    by_name: BTreeMap<ServiceName, BTreeSet<String>>,
     /// Replicas share a definition, whose tags are decoded once. Only a tag for Traefik's port can differ among them.
-    has_port_tag: SortedMap<Definition, bool>,
-    sorted: Vec<(String, SortedSet<String>)>,
+    has_port_tag: BTreeMap<Definition, bool>,
+    sorted: Vec<(String, BTreeSet<String>)>,
 }
 
 impl Catalog {
@@ -279,7 +279,7 @@ impl ServiceTags {
         if !by_name.is_empty() {
             has_port_tag.clear();
             sorted.extend(std::mem::take(by_name).into_iter().map(|(name, tags)| (name.0, tags)));
-            sorted.stable_sort_by(|one, other| one.0.cmp(&other.0));
+            sorted.sort_by(|one, other| one.0.cmp(&other.0));
         }
         let close = if read.is_pretty { "}\n" } else { "}" };
         step.json(Frame { open: "{", close, ..Frame::array(read.is_pretty) }, sorted.len(), |unit, step| {
@@ -393,7 +393,7 @@ fn push_checks(checks: Vec<Check<'_>>, read: &Read, step: &mut Step) {
 
 fn node(host: &Provider, read: &Read, context: Context<'_>) -> Value {
     let endpoints: Vec<_> = host.consul_instances().map(Instance::endpoint).collect();
-    let mut by_id: SortedMap<_, _> =
+    let mut by_id: BTreeMap<_, _> =
         endpoints.iter().map(|one| (tags::id(one), context.service(&host.member, one))).collect();
     by_id.retain(|_, service| read.filter.selects(Element { service: Some(service), ..Element::default() }));
 

@@ -13,11 +13,11 @@ use crate::records::discovery::entries::{Entries, Part};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::coordinate::Coordinate;
 use villein_core::gotext::duration;
 use villein_core::member::{self, Member, Versions, WireAddr};
-use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// The version of Consul whose API this follows. Some clients choose their requests by it, and Nomad places no job
@@ -48,7 +48,7 @@ pub(super) struct Node<'a> {
     pub(super) address: IpAddr,
     pub(super) datacenter: &'a str,
     tagged_addresses: Addresses,
-    pub(super) meta: SortedMap<Cow<'a, str>, Cow<'a, str>>,
+    pub(super) meta: BTreeMap<Cow<'a, str>, Cow<'a, str>>,
     create_index: u64,
     modify_index: u64,
 }
@@ -69,9 +69,9 @@ pub(super) struct Service<'a> {
     pub(super) tags: Vec<String>,
     /// Empty in the catalog only with `exact_registrations`, because some programs do not fall back on the node's.
     pub(super) address: String,
-    #[serde(skip_serializing_if = "SortedMap::is_empty")]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) tagged_addresses: TaggedAddresses,
-    pub(super) meta: SortedMap<String, String>,
+    pub(super) meta: BTreeMap<String, String>,
     pub(super) port: u16,
     pub(super) weights: Weights,
     pub(super) enable_tag_override: bool,
@@ -94,7 +94,7 @@ impl Default for Weights {
     }
 }
 
-pub(super) type TaggedAddresses = SortedMap<String, TaggedAddress>;
+pub(super) type TaggedAddresses = BTreeMap<String, TaggedAddress>;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

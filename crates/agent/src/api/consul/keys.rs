@@ -2,16 +2,17 @@
 //!
 //! Invariants: a key that would make a difference is read or reported. No error shows a value, which may be a token.
 
+use std::collections::BTreeMap;
+
 use crate::text::escape;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use villein_core::gotext::parse_duration;
 use villein_core::time::Duration;
-use villein_sorted::SortedMap;
 
 /// The keys of a JSON object that have not been read. As in Consul, case and underscores do not matter, and a zero value is
 /// the same as none.
-pub(super) struct Keys(SortedMap<String, (String, Value)>);
+pub(super) struct Keys(BTreeMap<String, (String, Value)>);
 
 impl Keys {
     pub(super) fn new(value: Value) -> Result<Keys, String> {

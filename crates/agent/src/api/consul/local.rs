@@ -1,5 +1,7 @@
 //! The routes below `agent/` and `status/` that read: what this agent knows first hand. Only [`hashed_service`] can block.
 
+use std::collections::BTreeMap;
+
 use super::filter::{Element, Expression, Shape};
 use super::json::{self, Check, Context, Service, VERSION, encode, node_id};
 use super::leader::Servers;
@@ -15,7 +17,6 @@ use crate::model::service::endpoint::{Endpoint, native_id};
 use crate::records::View;
 use serde_json::{Value, json};
 use villein_core::member::Member;
-use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,7 +79,7 @@ pub(super) fn respond(
         Local::HealthById(_) | Local::HealthByName(_) => return health(what, request, (&own, context), view),
         Local::Services => {
             let endpoints = endpoints(view)?;
-            let mut all: SortedMap<_, _> =
+            let mut all: BTreeMap<_, _> =
                 endpoints.iter().map(|one| (tags::id(one), service(one, (&own, context), view))).collect();
             all.retain(|_, service| selects(Element { service: Some(service), ..Element::default() }));
             json!(all)
@@ -89,7 +90,7 @@ pub(super) fn respond(
             all.retain(|check| {
                 selects(Element { checks: std::slice::from_ref(check), ..Element::default() })
             });
-            json!(all.into_iter().map(|check| (check.id.clone(), check)).collect::<SortedMap<_, _>>())
+            json!(all.into_iter().map(|check| (check.id.clone(), check)).collect::<BTreeMap<_, _>>())
         }
     };
     Ok(Response::new(JSON, encode(&body, request.parameter("pretty").is_some())))

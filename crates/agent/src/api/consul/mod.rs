@@ -42,13 +42,12 @@ use crate::records::View;
 use crate::records::discovery::Discovery;
 use crate::records::discovery::index::Topic;
 use crate::records::discovery::readers::Client;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::member::Event;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Marks the number of a [`Conn::Http`] that was accepted on `consul_addr`.
 pub const CONSUL_CONN: u64 = 1 << 62;
@@ -56,17 +55,17 @@ pub const CONSUL_CONN: u64 = 1 << 62;
 /// All connections of the Consul API.
 #[derive(Debug, Default)]
 pub(crate) struct Consul {
-    sessions: SortedMap<u64, Session>,
+    sessions: BTreeMap<u64, Session>,
     /// The queries that wait, by their connections, topics and timeouts.
-    blocked: SortedMap<u64, (Query, Instant)>,
-    by_topic: SortedSet<(Topic, u64)>,
-    by_timeout: SortedSet<(Instant, u64)>,
+    blocked: BTreeMap<u64, (Query, Instant)>,
+    by_topic: BTreeSet<(Topic, u64)>,
+    by_timeout: BTreeSet<(Instant, u64)>,
     /// Those of them that are due, and wait for an input with time for their responses.
-    woken: SortedSet<u64>,
+    woken: BTreeSet<u64>,
     /// The client and the route of each change that the agent has not answered yet.
-    changing: SortedMap<u64, (Client, String)>,
+    changing: BTreeMap<u64, (Client, String)>,
     /// The requests that wait for the store.
-    asking: SortedMap<u64, store::Call>,
+    asking: BTreeMap<u64, store::Call>,
     watches: Watches,
     events: Events,
     lists: Lists,
@@ -384,7 +383,7 @@ impl Consul {
 
     /// The section of `villein info`.
     pub(crate) fn stats(&self, discovery: &Discovery, now: Instant) -> BTreeMap<Text, Text> {
-        let clients: SortedSet<String> =
+        let clients: BTreeSet<String> =
             discovery.readers.expected(now).map(|one| one.client.to_string()).collect();
         let values = [
             ("connections", self.sessions.len().to_string()),

@@ -20,9 +20,9 @@ use crate::text::escape;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_rpc::instances::Register;
-use villein_sorted::SortedMap;
 
 /// Keys of a check that make no difference here. Clients send those of other kinds of checks along.
 pub(super) const HARMLESS: [&str; 5] =
@@ -155,7 +155,7 @@ const ONE_KIND: &str = "the check needs exactly one of 'HTTP', 'TCP', 'GRPC' and
 
 /// Takes the keys of an HTTP, TCP or gRPC check. The URL is empty if it is none of them.
 pub(super) fn probe(keys: &mut Keys) -> Result<ProbeSpec, String> {
-    let (method, mut headers): (String, SortedMap<String, Vec<String>>) =
+    let (method, mut headers): (String, BTreeMap<String, Vec<String>>) =
         (keys.take("Method")?, keys.take("Header")?);
     let is_head = method.eq_ignore_ascii_case("HEAD");
     let grpc_scheme = if keys.take("GRPCUseTLS")? { "grpcs" } else { "grpc" };
@@ -195,7 +195,7 @@ pub(super) fn probe(keys: &mut Keys) -> Result<ProbeSpec, String> {
 }
 
 /// Moves `USER:PASSWORD@` into a header.
-fn without_credentials(url: String, headers: &mut SortedMap<String, Vec<String>>) -> String {
+fn without_credentials(url: String, headers: &mut BTreeMap<String, Vec<String>>) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or_default();
     let Some(at) = rest.split(['/', '?', '#']).next().and_then(|authority| authority.rfind('@')) else {
         return url;

@@ -7,9 +7,9 @@ use crate::model::service::endpoint::Endpoint;
 use crate::model::tags::is_reserved;
 use serde::de::DeserializeOwned;
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 
 const META: &str = "meta.";
 
@@ -54,7 +54,7 @@ fn is_special(name: &[u8]) -> bool {
     [META, PRIVATE_TAG].iter().any(|prefix| name.starts_with(prefix.as_bytes()))
 }
 
-pub(super) fn meta(tags: &Tags) -> SortedMap<String, String> {
+pub(super) fn meta(tags: &Tags) -> BTreeMap<String, String> {
     let pair = |(name, value): (&Text, &Text)| {
         Some((name.to_string().strip_prefix(META)?.to_owned(), value.to_string()))
     };
@@ -62,7 +62,7 @@ pub(super) fn meta(tags: &Tags) -> SortedMap<String, String> {
 }
 
 /// The inverse of [`list`] and [`meta`].
-pub(super) fn join(list: &[String], meta: &SortedMap<String, String>) -> Tags {
+pub(super) fn join(list: &[String], meta: &BTreeMap<String, String>) -> Tags {
     let mut tags: Tags =
         meta.iter().map(|(name, value)| (format!("{META}{name}").into(), value.as_str().into())).collect();
     // A bare name must find its place free.
@@ -97,7 +97,7 @@ mod tests {
             sent in prop::collection::vec("(port|villein_out|meta[.]|consul[.]tag[.])?[ab=]{0,4}", 0..8),
             metadata in prop::collection::btree_map("[ab]{1,2}", "[ab=]{0,2}", 0..3),
         ) {
-            let metadata = SortedMap::from_iter(metadata);
+            let metadata = BTreeMap::from_iter(metadata);
             let tags = join(&sent, &metadata);
             prop_assert_eq!(list(&tags).len(), BTreeSet::from_iter(&sent).len());
             prop_assert_eq!(BTreeSet::from_iter(list(&tags)), BTreeSet::from_iter(sent));

@@ -15,11 +15,11 @@ use crate::model::service::consul_check::ProbeSpec;
 use crate::model::tags;
 use crate::text::{encoding, escape, hcl};
 use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::gotext::duration;
 use villein_core::limits::META;
 use villein_core::member::Tags;
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// Follows the command of a script check. Exit status 1 is a warning in Consul, which leaves an instance in service.
 ///
@@ -109,14 +109,14 @@ struct Metadata {
 #[derive(Default)]
 struct Translator {
     /// By the ID that Consul knows, in lower case.
-    services: SortedMap<String, Value>,
+    services: BTreeMap<String, Value>,
     /// Where each of them is defined, by the same keys.
-    service_places: SortedMap<String, String>,
+    service_places: BTreeMap<String, String>,
     checks: Vec<Value>,
-    check_names: SortedSet<String>,
+    check_names: BTreeSet<String>,
     /// The keys of the services of which a check is left out.
-    with_lost_check: SortedSet<String>,
-    node_meta: SortedMap<String, Metadata>,
+    with_lost_check: BTreeSet<String>,
+    node_meta: BTreeMap<String, Metadata>,
     /// The file, service and check that are being read.
     place: String,
     result: Translation,
@@ -150,7 +150,7 @@ impl Translator {
 
     /// Reads what a file has besides services and checks.
     fn settings(&mut self, mut keys: Keys) {
-        match keys.take::<SortedMap<String, String>>("NodeMeta") {
+        match keys.take::<BTreeMap<String, String>>("NodeMeta") {
             Ok(pairs) => {
                 for (name, value) in pairs {
                     self.node_meta.insert(name, Metadata { value, path: self.place.clone() });
@@ -179,7 +179,7 @@ impl Translator {
         let services = self.services_in_tag();
         let mut all: Vec<_> = std::mem::take(&mut self.node_meta).into_iter().collect();
         // One long description must not displace several short entries, such as the zone.
-        all.stable_sort_by_key(|(name, metadata)| name.len() + metadata.value.len());
+        all.sort_by_key(|(name, metadata)| name.len() + metadata.value.len());
 
         let mut fitted = Tags::new();
         for (name, Metadata { value, path }) in all {

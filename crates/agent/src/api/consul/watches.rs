@@ -3,19 +3,20 @@
 //! Neither has a topic in the catalog's index, and both work while the agent is partitioned. Invariant: they are compared again
 //! only after an event or a change of this host's instances.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::events::Events;
 use super::{Sources, local};
 use crate::api::http::response::Response;
 use crate::cx::Cx;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Watches {
     /// By their connections, each with its timeout.
-    waiting: SortedMap<u64, (Watch, Instant)>,
-    by_timeout: SortedSet<(Instant, u64)>,
+    waiting: BTreeMap<u64, (Watch, Instant)>,
+    by_timeout: BTreeSet<(Instant, u64)>,
     /// When something has happened that they may wait for.
     changed_at: Option<Instant>,
 }

@@ -18,13 +18,13 @@ use crate::problems::host::{self, certificates};
 use crate::records::View;
 use crate::records::sites::Verdict;
 use crate::text::escape;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use villein_core::limits::SERF_QUEUE;
 use villein_core::member::Status;
 use villein_core::metric::Metric;
 use villein_core::store::{Leadership, Link, VoterList};
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Type of an answer in the text format, and as `OpenMetrics`.
 pub(super) const KINDS: [&str; 2] = [
@@ -221,7 +221,7 @@ fn of_faults(page: &mut Page, services: &Services<'_>, view: View<'_>, cx: &Cx<'
 /// Counts the instances of the services that this host offers or routes to, and of those that are down. With all services on
 /// all agents, a large cluster would have millions of series.
 fn of_services(page: &mut Page, services: &Services<'_>, cx: &Cx<'_>) {
-    let offered: SortedSet<_> = cx.services.on(cx.node.name()).map(Instance::service).collect();
+    let offered: BTreeSet<_> = cx.services.on(cx.node.name()).map(Instance::service).collect();
     let shown = services.0.iter().filter(|(name, service)| {
         let is_own = !service.wanted_by.is_empty() || offered.contains(&ServiceName(name.0.as_str()));
         is_own || !service.is_available()
@@ -247,10 +247,10 @@ fn of_duties(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     // A duty that this host cannot do is not absent, so that an alert sees when nobody has it.
     let report = view.features.duties.report();
     let (leases, blocked) = (report.leases(), report.blocked());
-    let configured: SortedSet<&Text> = cx.settings.dynamic.duty_names().collect();
+    let configured: BTreeSet<&Text> = cx.settings.dynamic.duty_names().collect();
     let names = leases.keys().chain(blocked.keys().copied()).chain(configured.iter().copied());
     // Names that differ only in invalid UTF-8 share a label.
-    let duties: SortedMap<String, &Text> = names.map(|name| (name.to_string(), name)).collect();
+    let duties: BTreeMap<String, &Text> = names.map(|name| (name.to_string(), name)).collect();
     let labels: Vec<String> = duties.keys().map(|name| duty_label(name)).collect();
     let is_drained = view.features.health.report().drained_at().is_some();
     let (mut held, mut stuck, mut offered, mut unable) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
@@ -364,7 +364,7 @@ fn of_commits(page: &mut Page, list: &VoterList, leadership: &Leadership, cx: &C
     let help = "Time since the last commit that this agent knows of.";
     page.put("store_last_commit_age_seconds", "gauge", help, &[("", observation.committed.as_secs() as f64)]);
     // A rebuilt host has two seats for a while, of which the later one counts.
-    let replicas: SortedMap<String, (bool, u64)> = list
+    let replicas: BTreeMap<String, (bool, u64)> = list
         .seats
         .iter()
         .filter_map(|seat| {
@@ -395,7 +395,7 @@ fn of_moves(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     let last_terms = report.terms().slots().filter(|_| is_voter).filter_map(<[Term]>::last);
     let known = last_terms.filter(exists).map(|term| &term.id.duty);
     let names = known.chain(cx.settings.dynamic.duty_names());
-    let duties: SortedMap<String, &Text> = names.map(|name| (duty_label(&name.to_string()), name)).collect();
+    let duties: BTreeMap<String, &Text> = names.map(|name| (duty_label(&name.to_string()), name)).collect();
     let flapping = report.terms().flapping(cx.clock.unix_seconds);
     let (mut moves, mut flaps) = (Vec::new(), Vec::new());
     for (label, name) in &duties {

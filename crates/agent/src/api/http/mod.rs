@@ -36,6 +36,7 @@ use crate::limits::{HTTP_CONNECTIONS, HTTP_SIGN_OF_LIFE, HTTP_SWEEP};
 use crate::ops::status::{self, StatusCollector};
 use crate::records::View;
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::member::{Event, QueryKey};
@@ -43,17 +44,16 @@ use villein_core::note::Level;
 use villein_core::time::{Instant, earliest};
 use villein_rpc::request::StatusOf;
 use villein_rpc::{Reply as RpcReply, Request as RpcRequest};
-use villein_sorted::SortedMap;
 
 /// All connections of HTTP clients.
 #[derive(Debug, Default)]
 pub(crate) struct Http {
-    sessions: SortedMap<u64, Session>,
+    sessions: BTreeMap<u64, Session>,
     journal: Option<EventLog>,
     lists: Lists,
     /// Whether a session may have members in [`Session::ahead`].
     is_ahead: bool,
-    queries: SortedMap<QueryKey, u64>,
+    queries: BTreeMap<QueryKey, u64>,
     /// Time at which idle connections are looked for.
     sweep: Option<Instant>,
 }

@@ -1,5 +1,7 @@
 //! A query sent over HTTP: its targets, and which of them have responded.
 
+use std::collections::BTreeSet;
+
 use super::records::line;
 use super::request::Request;
 use crate::limits::RPC_QUERY_TIMEOUT;
@@ -13,13 +15,12 @@ use villein_core::limits::QUERY_EXPRESSIONS_TEXT;
 use villein_core::member::{Event, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::SortedSet;
 
 /// A running query.
 #[derive(Debug, Default)]
 pub(crate) struct PendingQuery {
     /// Members that were asked and have not confirmed it.
-    silent: SortedSet<Text>,
+    silent: BTreeSet<Text>,
     acks: u64,
     responses: u64,
 }

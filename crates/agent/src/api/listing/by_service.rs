@@ -2,15 +2,15 @@
 
 use super::Step;
 use crate::model::service::{Instance, Provider, ServiceName};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use villein_sorted::SortedMap;
 
 #[derive(Debug)]
 pub(crate) struct ByService {
     hosts: Vec<Arc<Provider>>,
     /// The number of hosts whose instances are in `groups`, and later in `rows`.
     visited: usize,
-    groups: SortedMap<ServiceName, Vec<Row>>,
+    groups: BTreeMap<ServiceName, Vec<Row>>,
     rows: Vec<Row>,
 }
 
@@ -23,7 +23,7 @@ struct Row {
 impl ByService {
     /// The hosts must be sorted by name.
     pub(crate) fn new(hosts: Vec<Arc<Provider>>) -> ByService {
-        ByService { hosts, visited: 0, groups: SortedMap::new(), rows: Vec::new() }
+        ByService { hosts, visited: 0, groups: BTreeMap::new(), rows: Vec::new() }
     }
 
     /// Sorts the next routable instances that `includes` accepts. Returns whether all are sorted.

@@ -17,11 +17,10 @@ pub(super) use self::step::{Frame, Layout, Step};
 use self::step::Position;
 use crate::cx::buffers::Shared;
 use crate::limits::{LISTING_CACHE_BYTES, LISTING_KEPT_BYTES, LISTING_SWEEP, STEP_BYTES, STEP_WORK};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
 use std::sync::Arc;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The lists of one protocol.
 pub(crate) trait List: Debug {
@@ -44,12 +43,12 @@ pub(crate) type Version = [u64; 2];
 /// The lists that are being read or may be asked for again.
 #[derive(Debug)]
 pub(crate) struct Listings<L: List> {
-    lists: SortedMap<u64, Entry<L>>,
+    lists: BTreeMap<u64, Entry<L>>,
     last_id: u64,
     /// The list that the next request with each key gets, unless its version has passed.
-    current: SortedMap<L::Key, (Version, u64)>,
+    current: BTreeMap<L::Key, (Version, u64)>,
     /// All other lists. They end with their last reader.
-    transient: SortedSet<u64>,
+    transient: BTreeSet<u64>,
     /// Sum of the weights of all lists.
     weight: usize,
     pieces: Pieces,
@@ -90,7 +89,7 @@ pub(crate) struct Piece {
 /// Recently encoded pieces, by their list and their beginning.
 #[derive(Debug, Default)]
 struct Pieces {
-    all: SortedMap<(u64, Position), Piece>,
+    all: BTreeMap<(u64, Position), Piece>,
     oldest_first: VecDeque<(u64, Position)>,
     bytes: usize,
 }
@@ -98,10 +97,10 @@ struct Pieces {
 impl<L: List> Default for Listings<L> {
     fn default() -> Self {
         Listings {
-            lists: SortedMap::new(),
+            lists: BTreeMap::new(),
             last_id: 0,
-            current: SortedMap::new(),
-            transient: SortedSet::new(),
+            current: BTreeMap::new(),
+            transient: BTreeSet::new(),
             weight: 0,
             pieces: Pieces::default(),
             waiting: VecDeque::new(),

@@ -12,6 +12,7 @@ use crate::limits::RPC_SNAPSHOT_BYTES;
 use crate::model::filter::Filter;
 use crate::model::records;
 use crate::model::service::{Instance, Provider, ServiceName};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::catalog;
 use villein_core::member::Member;
@@ -24,12 +25,11 @@ use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{self, Listing, MemberEvent};
 use villein_rpc::watch::MEMBER_LIST;
 use villein_rpc::{Record, Reply};
-use villein_sorted::{SortedMap, SortedSet};
 
 pub(super) type Lists = Listings<RpcList>;
 
 /// Names of services; empty for all.
-type Names = SortedSet<ServiceName<Text>>;
+type Names = BTreeSet<ServiceName<Text>>;
 
 /// What a request lists.
 #[derive(Debug)]
@@ -283,7 +283,7 @@ pub(super) fn providers(services: &[Text], cx: &Cx<'_>) -> Vec<Arc<Provider>> {
         return cx.services.providers().cloned().collect();
     }
 
-    let mut by_name = SortedMap::new();
+    let mut by_name = BTreeMap::new();
     for name in names(services) {
         by_name.extend(cx.services.providers_of(&name.0).map(|host| (&host.member.name, host)));
     }

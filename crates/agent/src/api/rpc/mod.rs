@@ -34,7 +34,7 @@ use crate::limits::{
     RPC_INPUT_TOTAL, RPC_LOOK_UP, RPC_QUERIES,
 };
 use crate::text::escape;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use villein_core::command::{Command, Reply};
 use villein_core::member::{Event, QueryKey};
@@ -42,19 +42,18 @@ use villein_core::note::Level;
 use villein_core::time::{Instant, earliest};
 use villein_rpc::response::{Joined, QueryAnswer, QueryRecord};
 use villein_rpc::{Record, Reply as Body};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// All RPC connections.
 #[derive(Debug, Default)]
 pub(crate) struct Rpc {
-    sessions: SortedMap<u64, Session>,
+    sessions: BTreeMap<u64, Session>,
     lists: Lists,
     /// Connections without a completed handshake and authentication, with their deadlines, in the order of these.
     greeting: VecDeque<(Instant, u64)>,
     /// Connections whose users are being looked up, with the ends of their time, in the order of these.
     unknown: VecDeque<(Instant, u64)>,
     /// Client request to which each running query belongs. Queries of clients that have disconnected go on.
-    queries: SortedMap<QueryKey, Ticket>,
+    queries: BTreeMap<QueryKey, Ticket>,
     /// Number of the log line up to which all monitors are up to date.
     lines_seen: u64,
     /// Whether the node has been waiting for members of its snapshot.
@@ -140,7 +139,7 @@ impl Rpc {
     /// and so do new ones if a client has left many old ones open. While clients without full access have most of the
     /// connections, it is one of theirs.
     fn least_needed(&self, settings: &Settings) -> Option<(&Session, &'static str)> {
-        let asking: SortedSet<u64> = self.queries.values().map(|ticket| ticket.conn).collect();
+        let asking: BTreeSet<u64> = self.queries.values().map(|ticket| ticket.conn).collect();
         let is_stranger = |session: &&Session| !session.may(Need::Keys, settings);
         let is_flooded = self.sessions.values().filter(is_stranger).count() > RPC_CONNECTIONS / 2;
         let sessions = || self.sessions.values().filter(|session| !is_flooded || is_stranger(session));
@@ -152,7 +151,7 @@ impl Rpc {
         if let Some(idle) = sessions().filter(is_idle).min_by_key(silence) {
             return Some((idle, "idle"));
         }
-        let mut held: SortedMap<IpAddr, Vec<&Session>> = SortedMap::new();
+        let mut held: BTreeMap<IpAddr, Vec<&Session>> = BTreeMap::new();
         for session in sessions() {
             held.entry(session.peer.ip()).or_default().push(session);
         }
@@ -374,7 +373,7 @@ impl Rpc {
     /// Ends a running query to make room: a query of a client that has disconnected, or else the oldest one of the
     /// client with the most queries. So no client can block the others.
     fn end_a_query(&self, cx: &mut Cx<'_>) {
-        let mut running = SortedMap::new();
+        let mut running = BTreeMap::new();
         for ticket in self.queries.values() {
             *running.entry(ticket.conn).or_insert(0_usize) += 1;
         }

@@ -1,6 +1,8 @@
 //! What programs need beside `watch`: whether the agent's view is complete, what is certain while it is not, and the end of a
 //! lease whose holder is stopped.
 
+use std::collections::BTreeSet;
+
 use super::Rpc;
 use super::lists::{self, Wanted};
 use super::session::{Outcome, Session};
@@ -14,7 +16,6 @@ use villein_core::text::Text;
 use villein_rpc::response::{Held, LeaseRecord};
 use villein_rpc::watch::{AgentState, state};
 use villein_rpc::{Reply, Request, ResponseHeader};
-use villein_sorted::SortedSet;
 
 /// The part of a session that only programs on the library use.
 #[derive(Debug, Default)]
@@ -23,7 +24,7 @@ pub(super) struct Program {
     is_current: bool,
     awaits: Option<(u64, Text)>,
     /// The open requests that later ones do not wait for.
-    pub(super) overtaken: SortedSet<u64>,
+    pub(super) overtaken: BTreeSet<u64>,
     pub(super) acknowledges: bool,
     /// On the clock of leases: when the work must stop under the first renewal since the client's last byte.
     silent_until: Option<u64>,

@@ -3,6 +3,8 @@
 //! A revoked connection is closed, unless work runs under one of its leases, it belongs to the guard of a duty, or it waits for
 //! its reload. Invariant: such a connection gets nothing but refusals and the responses about those, and starts nothing else.
 
+use std::collections::BTreeMap;
+
 use super::Rpc;
 use super::session::{Outcome, Session};
 use crate::api::access::Need;
@@ -19,13 +21,12 @@ use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Lock, LockState, Stop};
 use villein_rpc::response::LeaseRecord;
 use villein_rpc::response::refusal::{self, PERMISSION_DENIED};
-use villein_sorted::SortedMap;
 
 /// What a connection may keep when it is revoked.
 #[derive(Debug, Default)]
 pub(super) struct Holdings {
     /// The leases that it holds or waits for, by their requests.
-    leases: SortedMap<u64, Lease>,
+    leases: BTreeMap<u64, Lease>,
     /// The duty whose guard it is. A guard may request that lease again and again.
     duty: Option<Text>,
     /// Its open `reload`, which may be what replaces its token. It still learns the result.

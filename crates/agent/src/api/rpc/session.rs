@@ -23,6 +23,7 @@ use crate::limits::{
 };
 use crate::model::account::Account;
 use crate::model::records;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::io::StreamId;
 use villein_core::member::{Event, QueryKey};
@@ -30,7 +31,6 @@ use villein_core::note::Level;
 use villein_core::time::Instant;
 use villein_rpc::response::{ExecRecord, LeaseRecord};
 use villein_rpc::{Decoder, Record, Reply, ResponseHeader};
-use villein_sorted::SortedMap;
 
 /// Result of one step of a session.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ pub(super) struct Session {
     pub(super) is_revoked: bool,
     pub(super) holdings: Holdings,
     /// The requests that wait for the store.
-    pub(super) kv_calls: SortedMap<u64, KvCall>,
+    pub(super) kv_calls: BTreeMap<u64, KvCall>,
     pub(super) wrong_tokens: u8,
     pub(super) last_wrong_kv_token: Option<Account>,
     /// Whether a request has had an entry of `kv_tokens`.
@@ -79,7 +79,7 @@ pub(super) struct Session {
     pub(super) output: Output,
     /// Whether the driver was told to stop reading.
     paused: bool,
-    pub(super) streams: SortedMap<u64, Stream>,
+    pub(super) streams: BTreeMap<u64, Stream>,
     pub(super) monitor: Option<Monitor>,
     pub(super) watch: Option<Watch>,
     /// Whether the client has asked for work that must end when it disconnects, such as a command on other hosts or a lease.
@@ -90,7 +90,7 @@ pub(super) struct Session {
     /// Waiting records of queries that this client runs.
     answers: Backlog,
     /// Queries that the client may answer, by the `ID` of their record.
-    open_queries: SortedMap<u64, (QueryKey, Instant)>,
+    open_queries: BTreeMap<u64, (QueryKey, Instant)>,
     last_query_id: u64,
 }
 
@@ -106,7 +106,7 @@ impl Session {
             authenticated: false,
             is_revoked: false,
             holdings: Holdings::default(),
-            kv_calls: SortedMap::new(),
+            kv_calls: BTreeMap::new(),
             wrong_tokens: 0,
             last_wrong_kv_token: None,
             has_shown_kv_token: false,
@@ -115,14 +115,14 @@ impl Session {
             active_at: now,
             output: Output::new(conn),
             paused: false,
-            streams: SortedMap::new(),
+            streams: BTreeMap::new(),
             monitor: None,
             watch: None,
             has_commands: false,
             program: super::programs::Program::default(),
             held_calls: Vec::new(),
             answers: Backlog::default(),
-            open_queries: SortedMap::new(),
+            open_queries: BTreeMap::new(),
             last_query_id: 0,
         }
     }

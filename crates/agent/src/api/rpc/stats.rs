@@ -1,5 +1,7 @@
 //! Answer to `stats`: facts and counters of the agent, all as text (rpc.md 6.19).
 
+use std::collections::BTreeMap;
+
 use crate::config::entry::handler::Handler;
 use crate::config::entry::service::Source;
 use crate::cx::Cx;
@@ -10,7 +12,6 @@ use crate::text::escape;
 use villein_core::member::{MemberHead, Status};
 use villein_rpc::Text;
 use villein_rpc::response::{Stats, TextMap};
-use villein_sorted::SortedMap;
 
 /// Names of the node's notes about refused input and failed sending, grouped by what was lost.
 const REFUSALS: [(&str, &[&str]); 4] = [
@@ -112,7 +113,7 @@ pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stat
 }
 
 /// The name of the container that each instance comes from, by the instance's ID.
-fn containers(view: View<'_>) -> SortedMap<String, String> {
+fn containers(view: View<'_>) -> BTreeMap<String, String> {
     let names = view.features.instances.report().docker.names();
     let instances = view.features.health.report().instances().into_iter().flatten();
     let lines = instances.filter_map(|(endpoint, source)| {
@@ -123,7 +124,7 @@ fn containers(view: View<'_>) -> SortedMap<String, String> {
 }
 
 /// The reasons for drains, by the name of the service or the label of the instance.
-fn drain_reasons(view: View<'_>) -> SortedMap<String, String> {
+fn drain_reasons(view: View<'_>) -> BTreeMap<String, String> {
     let named = view.features.health.report().drain_reasons().filter(|(name, _)| !name.is_empty());
     named.filter_map(|(name, reason)| Some((name, reason.text()?.to_owned()))).collect()
 }

@@ -3,6 +3,8 @@
 //! It is for programs that keep a copy of the state. Changes of members are not coalesced. Invariant: no record is dropped. A
 //! client that falls too far behind loses its connection instead, so it knows that it has to begin anew.
 
+use std::collections::BTreeSet;
+
 use super::Rpc;
 use super::lists::Wanted;
 use super::session::{Outcome, Session, encoded};
@@ -15,7 +17,6 @@ use villein_core::member::{Event, Member, MemberEventKind};
 use villein_rpc::Record;
 use villein_rpc::response::{self, MemberEvent};
 use villein_rpc::watch::SERVICE_CHANGED;
-use villein_sorted::SortedSet;
 
 #[derive(Debug)]
 pub(super) struct Watch {
@@ -47,7 +48,7 @@ impl Rpc {
 
     pub(crate) fn watch_services(&mut self, changes: &[Instance<'_>], cx: &mut Cx<'_>) {
         let record = |_: &mut Session, _: &Cx<'_>| {
-            let names: SortedSet<&str> = changes.iter().map(|change| change.service().0).collect();
+            let names: BTreeSet<&str> = changes.iter().map(|change| change.service().0).collect();
             let members = names
                 .into_iter()
                 .map(|name| response::Member { name: name.into(), ..response::Member::default() });

@@ -3,6 +3,8 @@
 //! Invariants: each host that was started gets one result. A command that was stopped at its timeout counts as a failure,
 //! whatever its exit status.
 
+use std::collections::BTreeMap;
+
 use super::Pace;
 use super::reserve::Reserve;
 use super::rollout::Rollout;
@@ -10,7 +12,6 @@ use super::targets::{Targets, hosts_of};
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Text;
 use villein_rpc::response::{ExecEnd, Member};
-use villein_sorted::SortedMap;
 
 /// Time between two ticks, and the longest age of the member list with `-keep`.
 const POLL: Duration = Duration::from_millis(100);
@@ -26,7 +27,7 @@ pub struct Dispatcher {
     rollout: Rollout,
     reserve: Reserve,
     timeout: Option<Duration>,
-    running: SortedMap<Text, Run>,
+    running: BTreeMap<Text, Run>,
     members: MemberList,
     /// The last [`Action::Wait`], while it holds.
     blocker: Option<String>,
@@ -109,7 +110,7 @@ impl Dispatcher {
             reserve: Reserve::new(pace.keep, &targets, members)?,
             targets,
             timeout: pace.timeout,
-            running: SortedMap::new(),
+            running: BTreeMap::new(),
             members: MemberList::From(now),
             blocker: None,
             give_up_at: None,

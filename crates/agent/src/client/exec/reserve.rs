@@ -2,9 +2,10 @@
 //!
 //! Invariant: the command starts on a host only while at least that many other selected hosts are in service.
 
+use std::collections::BTreeSet;
+
 use crate::model::records;
 use crate::model::service::Health;
-use villein_sorted::SortedSet;
 
 use super::targets::Targets;
 use crate::text::escape;
@@ -15,17 +16,17 @@ use villein_rpc::response::Member;
 pub(super) struct Reserve {
     keep: usize,
     /// All members that match, whether they are asked or not.
-    chosen: SortedSet<Text>,
+    chosen: BTreeSet<Text>,
     /// Those of them that are in service.
-    working: SortedSet<Text>,
+    working: BTreeSet<Text>,
     /// Hosts on which the command may still run, although nobody will report its end. They never count as working again.
-    lost: SortedSet<Text>,
+    lost: BTreeSet<Text>,
 }
 
 impl Reserve {
     pub(super) fn new(keep: usize, who: &Targets, members: &[Member]) -> Result<Reserve, String> {
         let others = who.missing.iter().chain(&who.skipped).map(|(name, _)| name);
-        let chosen: SortedSet<Text> = who.asked.iter().chain(others).cloned().collect();
+        let chosen: BTreeSet<Text> = who.asked.iter().chain(others).cloned().collect();
         if keep >= chosen.len() {
             return Err(format!(
                 "-keep={keep} needs more than {keep} hosts, but the selection has {}.",
@@ -66,7 +67,7 @@ impl Reserve {
     }
 
     /// Says why the next host has to wait while these run the command; `None` if it can begin.
-    pub(super) fn blocker(&self, next: &Text, running: &SortedSet<&Text>) -> Option<String> {
+    pub(super) fn blocker(&self, next: &Text, running: &BTreeSet<&Text>) -> Option<String> {
         let goes_on = |name: &&Text| *name != next && !running.contains(*name);
         if self.working.iter().filter(goes_on).count() >= self.keep {
             return None;
@@ -99,7 +100,7 @@ mod tests {
         let who = Targets { asked: names.to_vec(), ..Targets::default() };
         let all = ["a", "b", "c", "other"].map(|name| member(name, "alive", false));
         let mut spare = Reserve::new(1, &who, &all).expect("there are enough");
-        let running = |names: &[usize]| names.iter().map(|at| &who.asked[*at]).collect::<SortedSet<_>>();
+        let running = |names: &[usize]| names.iter().map(|at| &who.asked[*at]).collect::<BTreeSet<_>>();
         assert_eq!(spare.blocker(&names[1], &running(&[0])), None);
         let waits = spare.blocker(&names[2], &running(&[0, 1])).expect("nobody else works");
         assert_eq!(waits, "c is waiting for 1 of the other hosts to be in service (unavailable: a b)");

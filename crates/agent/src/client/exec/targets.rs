@@ -5,7 +5,6 @@ use crate::model::out_of_service::{self, OutOfService};
 use crate::model::service::host_of;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
-use villein_sorted::StableSort;
 
 /// Members that match, each in one of the lists.
 #[derive(Debug, Default)]
@@ -38,7 +37,7 @@ impl Targets {
         for member in selected {
             targets.add(member);
         }
-        targets.asked.stable_sort_by_key(natural_order);
+        targets.asked.sort_by_cached_key(natural_order);
         targets
     }
 

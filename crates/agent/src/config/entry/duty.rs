@@ -10,13 +10,13 @@ use crate::config::{File, values};
 use crate::limits::DUTY_ADDRESSES;
 use crate::model::floating::{Address, AddressGroup, Route};
 use crc32fast::Hasher;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::str::FromStr;
 use villein_core::lease::{Terms, TermsError};
 use villein_core::limits::{LEASE_ENDS_IN, LEASE_NAME, LEASE_PLACES};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::{SortedSet, StableSort};
 
 /// Default of `grace`, in nanoseconds.
 const GRACE: u64 = 10_000_000_000;
@@ -176,7 +176,7 @@ fn checks(spec: &RawDuty) -> Result<[Option<CheckRule>; 2], Diagnostic> {
 
 /// Finds addresses and routes that are named twice. Two guards would remove each other's.
 fn duplicates(list: &[RawDuty]) -> Vec<Diagnostic> {
-    let (mut addresses, mut routes, mut errors) = (SortedSet::new(), SortedSet::new(), Vec::new());
+    let (mut addresses, mut routes, mut errors) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for (duty, group) in list.iter().map(|spec| group(spec).unwrap_or_default()).enumerate() {
         let address = group.addresses.into_iter().position(|Address { prefix, dev, .. }| {
             let is_link_local = matches!(prefix.ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
@@ -224,7 +224,7 @@ fn fingerprint(spec: &RawDuty, scope: LeaseScope<'_>, is_included: fn(&str) -> b
     add("node_name", scope.node_name);
     add("lease_time", scope.time.as_nanos().to_string().as_bytes());
     let mut voters = scope.voters.to_vec();
-    voters.stable_sort();
+    voters.sort();
     for voter in &voters {
         add("lease_voters", voter);
     }

@@ -18,9 +18,10 @@ pub(crate) mod several;
 pub(crate) mod site_check;
 pub(crate) mod tls;
 
+use std::collections::BTreeSet;
+
 use super::diagnostic::Diagnostic;
 use villein_core::text::Text;
-use villein_sorted::SortedSet;
 
 /// An element of a list of objects, such as `checks`, as it is written in the configuration.
 pub(crate) trait Entry {
@@ -55,7 +56,7 @@ pub(crate) struct Entries<T> {
 
 /// Parses every entry of a list, and finds duplicates. `parse` names keys relative to its entry.
 pub(crate) fn entries<E: Entry, T>(list: &[E], parse: impl Fn(&E) -> Result<T, Diagnostic>) -> Entries<T> {
-    let (mut parsed, mut errors, mut ids) = (Vec::new(), Vec::new(), SortedSet::new());
+    let (mut parsed, mut errors, mut ids) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (index, entry) in list.iter().enumerate() {
         let full = |key: &str| format!("{}[{index}].{key}", E::LIST);
         match parse(entry) {

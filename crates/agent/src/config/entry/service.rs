@@ -12,9 +12,9 @@ use crate::model::service::twin::Twin;
 use crate::model::service::{Service, ServiceName, State, is_name};
 use crate::model::tags::is_reserved;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use villein_core::text::Text;
-use villein_sorted::SortedSet;
 
 /// An instance on this host, with its health checks.
 #[derive(Clone, Debug, PartialEq)]
@@ -82,12 +82,12 @@ pub(crate) enum ReportedState {
 
 /// The instances that the tag can carry if it has room: of each service the first one at the address of its host.
 pub(crate) fn for_tag<'a>(rules: impl IntoIterator<Item = &'a ServiceRule>) -> Vec<&'a ServiceRule> {
-    let mut names = SortedSet::new();
+    let mut names = BTreeSet::new();
     let plain =
         rules.into_iter().filter(|rule| rule.source == Source::File && rule.endpoint.is_port_of_host());
     let mut plain: Vec<&ServiceRule> = plain.collect();
     // An entry of the tag has the name of its service as its ID, so the instance with that ID must be the one.
-    let defaults: SortedSet<&str> = plain
+    let defaults: BTreeSet<&str> = plain
         .iter()
         .map(|rule| &rule.endpoint)
         .filter(|one| one.id == one.service.name)

@@ -2,10 +2,11 @@
 //!
 //! Those that were released with one text as their value store a list as a text with commas between its elements.
 
+use std::collections::BTreeSet;
+
 use crate::config::File;
 use crate::config::lint::general;
 use crate::text::json::Json;
-use villein_sorted::SortedSet;
 
 /// Whether this key takes this value in place of a text.
 pub(crate) fn takes_several(key: &str, value: &Json) -> bool {
@@ -42,7 +43,7 @@ pub(crate) fn joined(value: &Json) -> Vec<u8> {
 
 impl File {
     /// The elements of `dns_addr`.
-    pub fn dns_addresses(&self) -> SortedSet<String> {
+    pub fn dns_addresses(&self) -> BTreeSet<String> {
         let all = self.dns_addr.iter().flat_map(|text| text.split(|byte| *byte == b','));
         all.map(|one| String::from_utf8_lossy(one).into_owned()).collect()
     }

@@ -17,11 +17,11 @@ use crate::config::raw::{Record, Setting, Slot};
 use crate::config::{File, values};
 use crate::limits::REMARKS;
 use crate::model::floating::Address;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::slice;
 use villein_core::store::VoterList;
 use villein_core::text::Text;
-use villein_sorted::{SortedSet, StableSort};
 
 /// A warning, with the key and the line that it has in its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub fn lint(files: &[(String, Decoded)], flags: &File) -> Vec<Located> {
     of_merged.extend(floating_seeds(&config));
 
     // Locating a warning reads all files, so only as many are kept as make the log say that there are more.
-    of_merged.stable_sort_by_key(|found| found.severity);
+    of_merged.sort_by_key(|found| found.severity);
     of_merged.truncate(REMARKS + 1);
 
     let mut all = dropped::lint(files, flags, &config);
@@ -48,7 +48,7 @@ pub fn lint(files: &[(String, Decoded)], flags: &File) -> Vec<Located> {
         let (file, placed) = origins.place(found.clone().into());
         Located { file, diagnostic: Diagnostic::of(found.severity, placed) }
     }));
-    all.stable_sort_by_key(|found| found.diagnostic.severity);
+    all.sort_by_key(|found| found.diagnostic.severity);
     all
 }
 
@@ -154,7 +154,7 @@ fn asks_for_something(setting: &Setting, slot: &Slot<'_>) -> bool {
 /// that exists only after they have joined.
 fn floating_seeds(config: &File) -> Vec<Diagnostic> {
     let addresses = config.duties.iter().flat_map(|duty| &duty.addresses);
-    let floating: SortedSet<IpAddr> =
+    let floating: BTreeSet<IpAddr> =
         addresses.filter_map(|text| Some(text.to_string().parse::<Address>().ok()?.prefix.ip)).collect();
 
     let mut found = Vec::new();

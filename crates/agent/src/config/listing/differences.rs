@@ -3,11 +3,12 @@
 //! An entry is identified by its name and an element of a list by its value, so an insertion does not shift all that follow.
 //! Invariant: the values come from `leaves`, which hides secrets.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::leaves::{HIDDEN, leaves};
 use super::setting_of;
 use crate::config::File;
 use serde_json::Value;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The keys that can name an entry, the best first.
 const NAMES: [&str; 5] = ["id", "name", "path", "address", "command"];
@@ -29,7 +30,7 @@ type Place = (String, String);
 pub(crate) fn between(old: &File, new: &File) -> Vec<Difference> {
     let before = places(old);
     let after = places(new);
-    let all: SortedSet<&Place> = before.keys().chain(after.keys()).collect();
+    let all: BTreeSet<&Place> = before.keys().chain(after.keys()).collect();
 
     let mut differences = Vec::new();
     for setting in old.differing_settings(new).into_iter().map(|setting| setting.key) {
@@ -64,12 +65,12 @@ pub(crate) fn between(old: &File, new: &File) -> Vec<Difference> {
     differences
 }
 
-fn places(config: &File) -> SortedMap<Place, Value> {
-    let values: SortedMap<String, Value> = leaves(&mut config.clone()).into_iter().collect();
+fn places(config: &File) -> BTreeMap<Place, Value> {
+    let values: BTreeMap<String, Value> = leaves(&mut config.clone()).into_iter().collect();
     values.iter().map(|(key, value)| (place(key, value, &values), value.clone())).collect()
 }
 
-fn place(key: &str, value: &Value, values: &SortedMap<String, Value>) -> Place {
+fn place(key: &str, value: &Value, values: &BTreeMap<String, Value>) -> Place {
     let mut key = key.to_owned();
     if let Some((entry, field)) = key.split_once("].")
         && let Some((list, _)) = entry.split_once('[')

@@ -10,11 +10,11 @@ use crate::config::raw::Slot;
 use crate::model::join_token::JoinToken;
 use crate::text::secrets::{hide_credentials, hide_key_as_path};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::path::Path;
 use villein_core::gotext;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::SortedMap;
 
 /// Stands for a key or a token.
 pub(crate) const HIDDEN: &str = "(hidden)";
@@ -34,7 +34,7 @@ pub(super) fn leaves(config: &mut File) -> Vec<(String, Value)> {
             Slot::Number(value) | Slot::Positive(value) => put("", value.map(Value::from)),
             Slot::Duration(nanos) => put("", nanos.map(signed_duration)),
             Slot::Tags(pairs) => {
-                let last_of_each: SortedMap<Text, Text> = pairs.iter().cloned().collect();
+                let last_of_each: BTreeMap<Text, Text> = pairs.iter().cloned().collect();
                 for (name, value) in last_of_each {
                     // Servers take tokens in headers of any name.
                     let is_public = key.ends_with("tags") || name.eq_ignore_ascii_case(b"host");

@@ -13,6 +13,8 @@
 //!
 //! Invariant: an agent that hears two or more others is not fully partitioned.
 
+use std::collections::BTreeMap;
+
 use super::solitude::Solitude;
 use crate::config::Settings;
 use crate::cx::Cx;
@@ -22,7 +24,6 @@ use villein_core::note::Level;
 use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
-use villein_sorted::SortedMap;
 
 /// Observations of an agent about its cluster.
 #[derive(Debug)]
@@ -51,7 +52,7 @@ pub(crate) struct Connectivity {
     /// Number of live others when this agent last heard of any, without those that have exited.
     others: usize,
     /// The embedded members whose ports refuse, and when they last did.
-    pub(super) exited: SortedMap<Text, Instant>,
+    pub(super) exited: BTreeMap<Text, Instant>,
     is_partitioned: bool,
     /// Whether only a minority of the others is heard.
     hears_few: bool,
@@ -85,7 +86,7 @@ impl Connectivity {
             patience: settings.node.profile.probe_interval.saturating_mul(SILENT_PROBES),
             began: None,
             others: 0,
-            exited: SortedMap::new(),
+            exited: BTreeMap::new(),
             is_partitioned: false,
             hears_few: false,
             partitioned_since: None,

@@ -17,7 +17,6 @@ use villein_core::store::are_related;
 use villein_core::text::Secret;
 use villein_rpc::Reply;
 use villein_rpc::enrollment::Token;
-use villein_sorted::StableSort;
 
 const OTHER_CLUSTER: &str =
     "this host belongs to another cluster: run 'villein voters reset' to leave it first";
@@ -60,7 +59,7 @@ pub(super) fn token(cx: &Cx<'_>) -> Response {
     };
     let mut members: Vec<_> = cx.node.members().filter(|member| member.status == Status::Alive).collect();
     members.retain(|member| *member.name != *cx.node.name());
-    members.stable_sort_by_key(|member| !cx.voters.names().contains(&member.name));
+    members.sort_by_cached_key(|member| !cx.voters.names().contains(&member.name));
     let members = [cx.node.local_member()].into_iter().chain(members).take(JOIN_TOKEN_ADDRESSES);
     let addresses = members.map(|member| member.socket_addr()).collect();
     let cluster = ClusterRef { store, label: cx.settings.node.label.to_vec(), addresses };

@@ -13,7 +13,7 @@ use crate::io::{Lookup, ResolveId};
 use crate::limits::{HEALING_CONTACTS, JOIN_ADDRESSES, JOIN_LOOKUPS, JOINS};
 use crate::model::contact::ConnectFailure;
 use crate::text::escape;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::Peekable;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -21,14 +21,13 @@ use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// All running joins.
 #[derive(Debug, Default)]
 pub(crate) struct Joins {
-    running: SortedMap<u64, Join>,
+    running: BTreeMap<u64, Join>,
     next_join: u64,
-    lookups: SortedMap<ResolveId, (u64, usize)>,
+    lookups: BTreeMap<ResolveId, (u64, usize)>,
     next_lookup: u64,
     /// Why the last attempt of `retry_join` reached no other node.
     pub(super) last_failure: Option<JoinFailure>,
@@ -251,7 +250,7 @@ impl Join {
                 .members_at(addr)
                 .any(|member| member.status == Status::Alive && !cx.node.awaits(&member.name))
         };
-        let mut known = SortedSet::from_iter([cx.settings.advertised()]);
+        let mut known = BTreeSet::from_iter([cx.settings.advertised()]);
         for found in self.targets.iter_mut().filter_map(|target| target.found.as_mut().ok()) {
             found.retain(|addr| known.insert(*addr) && !is_live(*addr));
         }
@@ -280,7 +279,7 @@ impl Join {
         cx: &Cx<'_>,
     ) {
         let tried = self.targets.iter().filter_map(|target| target.found.as_ref().ok()).flatten();
-        let mut answered: SortedSet<SocketAddr> =
+        let mut answered: BTreeSet<SocketAddr> =
             tried.copied().filter(|addr| !addr.ip().is_loopback()).collect();
         for (addr, _) in failures {
             answered.remove(addr);

@@ -38,6 +38,7 @@ use crate::cx::request::{RequestId, Response};
 use crate::io::{ChildId, Printed, ResolveId, SaveId, Signal};
 use crate::model::contact::StaleReason;
 use crate::model::tags::TagChange;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::command::Reply;
 use villein_core::crypto::Key;
@@ -48,7 +49,6 @@ use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
 use villein_rpc::expel::Expel;
-use villein_sorted::SortedMap;
 
 /// The cluster feature.
 #[derive(Debug)]
@@ -156,7 +156,7 @@ pub(crate) struct Report<'a> {
     /// Why generated files must not take other hosts from it.
     pub(crate) incomplete: Option<StaleReason>,
     /// The embedded members that are known to have exited.
-    pub(crate) exited: &'a SortedMap<Text, Instant>,
+    pub(crate) exited: &'a BTreeMap<Text, Instant>,
     /// Whether no member is missing from it.
     pub(crate) is_complete: bool,
     pub(crate) runtime_tags: &'a RuntimeTags,

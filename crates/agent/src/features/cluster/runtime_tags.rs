@@ -4,6 +4,8 @@
 //! configured value has changed. A reload resets all configured tags, as with Serf. With a tags file nothing is stored here,
 //! because that file has all tags. Invariant: a stored tag differs from the configured one.
 
+use std::collections::BTreeSet;
+
 use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
@@ -17,7 +19,6 @@ use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::wire::serf::encode_meta;
-use villein_sorted::SortedSet;
 
 /// Stands for a tag that is not there.
 const NONE: &str = "-";
@@ -27,7 +28,7 @@ const NONE: &str = "-";
 pub(crate) struct RuntimeTags {
     configured: Tags,
     /// Names of the tags that commands have changed.
-    commanded: SortedSet<Text>,
+    commanded: BTreeSet<Text>,
     /// The changes as the snapshot stores them.
     stored: Text,
 }
@@ -44,7 +45,7 @@ impl RuntimeTags {
     /// Restores the tags that the previous run has `kept`, and logs that.
     pub(crate) fn restore(settings: &mut Settings, kept: &Text) -> RuntimeTags {
         let configured = settings.node.tags.clone();
-        let mut own = RuntimeTags { configured, commanded: SortedSet::new(), stored: kept.clone() };
+        let mut own = RuntimeTags { configured, commanded: BTreeSet::new(), stored: kept.clone() };
         let mut changes = if settings.tags_file.is_some() { Vec::new() } else { read(kept) };
         changes.retain(|change| own.configured.get(&change.name) == change.configured.as_ref());
         if changes.is_empty() {

@@ -11,9 +11,9 @@ use super::{Dns, Input};
 use crate::cx::Cx;
 use crate::io::{Conn, ConnOp, Outbox};
 use crate::limits::{DNS_HELD, DNS_HOLD};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_core::time::Instant;
-use villein_sorted::SortedSet;
 
 /// The queries and connections that wait.
 #[derive(Debug)]
@@ -23,13 +23,13 @@ pub(super) struct Held {
     /// Whether no member is missing from the member list.
     is_complete: bool,
     datagrams: Vec<(SocketAddr, Box<[u8]>)>,
-    conns: SortedSet<u64>,
+    conns: BTreeSet<u64>,
 }
 
 impl Held {
     pub(super) fn new(start: Instant) -> Held {
         let until = Some(start + DNS_HOLD);
-        Held { until, is_complete: false, datagrams: Vec::new(), conns: SortedSet::new() }
+        Held { until, is_complete: false, datagrams: Vec::new(), conns: BTreeSet::new() }
     }
 
     /// Holds a query if this answer to it is SERVFAIL, and there is time and room. Returns whether it is held.

@@ -31,8 +31,8 @@ use crate::cx::Cx;
 use crate::io::{ConnEvent, Outbox, ResolveId, Socket};
 use crate::limits::{DNS_CONNECTIONS, DNS_IDLE};
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use villein_sorted::SortedMap;
 
 use villein_core::member::MemberHead;
 use villein_core::note::Level;
@@ -52,7 +52,7 @@ pub(crate) struct Dns {
     turns: Turns,
     /// The last answer. Its memory serves the next one.
     buffer: Vec<u8>,
-    streams: SortedMap<u64, Stream>,
+    streams: BTreeMap<u64, Stream>,
     held: Held,
     targets: Targets,
 }
@@ -110,7 +110,7 @@ impl Dns {
             own_ip: None,
             turns: Turns::new(name),
             buffer: Vec::new(),
-            streams: SortedMap::new(),
+            streams: BTreeMap::new(),
             held: Held::new(now),
             targets: Targets::default(),
         }

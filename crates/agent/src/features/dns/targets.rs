@@ -8,9 +8,9 @@
 use super::name;
 use crate::io::{Lookup, Outbox, ResolveId};
 use crate::limits::{DNS_TARGET_FRESH, DNS_TARGET_LOOKUPS, DNS_TARGET_USABLE, DNS_TARGET_WAIT, DNS_TARGETS};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 /// The first ID of these lookups. Joins count theirs from 0.
 const FIRST_LOOKUP: u64 = 1 << 63;
@@ -18,10 +18,10 @@ const FIRST_LOOKUP: u64 = 1 << 63;
 #[derive(Debug, Default)]
 pub(super) struct Targets {
     /// By their [names](name), without the root.
-    by_name: SortedMap<Vec<u8>, Target>,
+    by_name: BTreeMap<Vec<u8>, Target>,
     /// The name that the last answer has needed.
     needed: Option<Vec<u8>>,
-    lookups: SortedMap<ResolveId, OpenLookup>,
+    lookups: BTreeMap<ResolveId, OpenLookup>,
     lookup_count: u64,
 }
 

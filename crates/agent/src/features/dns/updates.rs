@@ -9,19 +9,19 @@ use super::rotation::UNKNOWN;
 use crate::cx::Cx;
 use crate::limits::{DNS_CHANGES_SLICE, DNS_DISTANCES_SLICE, DNS_INDEX_AGE};
 use crate::model::service::Provider;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::Node;
 use villein_core::member::{Absence, MemberHead};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Updates {
     /// The members whose present state the index lacks.
-    changed: SortedSet<Text>,
+    changed: BTreeSet<Text>,
     /// The names of the duties that each member leads.
-    duties: SortedMap<Text, Vec<Vec<u8>>>,
+    duties: BTreeMap<Text, Vec<Vec<u8>>>,
     /// The count of changes of the leaders when those were made.
     leader_changes: u64,
     /// The first slot of the next slice of distances, and its time.
@@ -75,7 +75,7 @@ impl Updates {
     }
 
     fn follow_leaders(&mut self, cx: &Cx<'_>) {
-        let mut duties = SortedMap::<_, Vec<_>>::new();
+        let mut duties = BTreeMap::<_, Vec<_>>::new();
         for (duty, member) in cx.leaders.live(cx.node) {
             duties.entry(member.name).or_default().extend(name::of(name::dotted(duty).chain([DUTY])));
         }

@@ -16,6 +16,7 @@ use crate::model::leaders::Table;
 use crate::model::peer::PeerMessage;
 use crate::model::presence::Presence;
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::note::Level;
 use villein_core::text::Text;
@@ -23,7 +24,6 @@ use villein_core::time::Instant;
 use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Ability, LockState};
 use villein_rpc::response::LeaseRecord;
-use villein_sorted::SortedMap;
 
 /// Why a standby whose guard is frozen cannot take over.
 pub(super) const FROZEN: &str = "its lock-guard process does not respond; send it SIGCONT, or else SIGKILL";
@@ -31,9 +31,9 @@ pub(super) const FROZEN: &str = "its lock-guard process does not respond; send i
 /// The last reports of each guard, by its connection.
 #[derive(Debug, Default)]
 pub(super) struct Guards {
-    states: SortedMap<Conn, (RequestId, LockState)>,
+    states: BTreeMap<Conn, (RequestId, LockState)>,
     /// Guards of locks are missing here, and an outdated guard may be.
-    subscribers: SortedMap<Conn, Subscriber>,
+    subscribers: BTreeMap<Conn, Subscriber>,
     /// Set while a guard stands by.
     next_ping: Option<Instant>,
 }
@@ -231,7 +231,7 @@ impl Guards {
     }
 
     /// Asks the guards of standbys for their status. Nothing else would show that one is frozen, before it has to take over.
-    pub(super) fn ping_standbys(&mut self, leases: &SortedMap<Text, LeaseState>, cx: &mut Cx<'_>) {
+    pub(super) fn ping_standbys(&mut self, leases: &BTreeMap<Text, LeaseState>, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
         let is_due = self.next_ping.take_if(|at| *at <= now).is_some();
         let standbys = self.subscribers.values_mut().filter(|guard| {

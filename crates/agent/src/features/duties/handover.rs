@@ -2,6 +2,8 @@
 //!
 //! Invariant: a request succeeds only when the target has announced a new term, and has started the work.
 
+use std::collections::BTreeMap;
+
 use super::guards::Guards;
 use super::start_watch::StartWatch;
 use super::{Duties, Listing, Summary};
@@ -20,15 +22,14 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply;
 use villein_rpc::duties::{MoveDuty, Moved};
-use villein_sorted::SortedMap;
 
 /// The requests in progress. A connection has at most one, because its client waits for the reply.
 #[derive(Debug, Default)]
 pub(super) struct Handovers {
     /// Those that wait for the voters, by the number of their fan-out.
-    listing: SortedMap<u64, (RequestId, MoveDuty, Listing)>,
+    listing: BTreeMap<u64, (RequestId, MoveDuty, Listing)>,
     /// Those that wait for the target's agent, likewise.
-    claiming: SortedMap<u64, Handover>,
+    claiming: BTreeMap<u64, Handover>,
     /// Those that wait for the target to lead, each with its timeout.
     waiting: Vec<(Instant, Handover)>,
 }

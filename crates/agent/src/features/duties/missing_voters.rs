@@ -1,5 +1,7 @@
 //! Warns about missing voters. Leases work without them, so the loss would go unnoticed until the next voter fails.
 
+use std::collections::BTreeMap;
+
 use crate::cx::Cx;
 use crate::limits::VOTER_MISSING;
 use crate::model::voters::why_no_calls;
@@ -8,11 +10,10 @@ use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 /// Voters that are missing, each with the time of the next warning.
 #[derive(Debug, Default)]
-pub(super) struct MissingVoters(SortedMap<Text, Instant>);
+pub(super) struct MissingVoters(BTreeMap<Text, Instant>);
 
 impl MissingVoters {
     /// Looks which voters are missing now, and warns if it is time.

@@ -60,6 +60,7 @@ use crate::cx::request::{RequestId, Response};
 use crate::io::{FileContents, FileId};
 use crate::model::peer::{KnownLeases, PeerMessage, trailer};
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::io::StreamId;
@@ -69,7 +70,6 @@ use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_rpc::response::{Held, LeaseRecord, Parting, Voter};
-use villein_sorted::SortedMap;
 
 /// First bytes of a message about leases. Other messages between agents begin with the number of a test, which is random.
 pub(crate) const LEASE_MARK: [u8; 8] = [0; 8];
@@ -95,17 +95,17 @@ pub(crate) struct Duties {
     /// is told.
     ahead: Option<Duration>,
     next_want: WantId,
-    clients: SortedMap<WantId, Client>,
+    clients: BTreeMap<WantId, Client>,
     /// Requests from before the file was read.
     early: Vec<LockRequest>,
     storage: Storage,
     supervisor: Supervisor,
     /// What the clients were last told, by the name of the lease.
-    states: SortedMap<Text, LeaseState>,
+    states: BTreeMap<Text, LeaseState>,
     /// Voters that have been asked about leases and have not answered, each with the time since then.
-    silent_voters: SortedMap<Text, Instant>,
+    silent_voters: BTreeMap<Text, Instant>,
     /// Requests for the list of leases, by the number of their fan-out.
-    listings: SortedMap<u64, (RequestId, Listing)>,
+    listings: BTreeMap<u64, (RequestId, Listing)>,
     /// Whether this host is in service, and so may run duties.
     is_in_service: bool,
     offers: Offers,
@@ -146,13 +146,13 @@ impl Duties {
             found: None,
             ahead: None,
             next_want: 0,
-            clients: SortedMap::new(),
+            clients: BTreeMap::new(),
             early: Vec::new(),
             storage: Storage::default(),
             supervisor: Supervisor::default(),
-            states: SortedMap::new(),
-            silent_voters: SortedMap::new(),
-            listings: SortedMap::new(),
+            states: BTreeMap::new(),
+            silent_voters: BTreeMap::new(),
+            listings: BTreeMap::new(),
             is_in_service: false,
             offers: Offers::default(),
             standbys: Standbys::default(),
@@ -455,7 +455,7 @@ impl Duties {
 }
 
 /// Record about a lease that cannot be had now. `waits` says whether it is still wanted.
-fn refusal(why: &lease::Why, waits: bool, silent: &SortedMap<Text, Instant>, cx: &Cx<'_>) -> LeaseRecord {
+fn refusal(why: &lease::Why, waits: bool, silent: &BTreeMap<Text, Instant>, cx: &Cx<'_>) -> LeaseRecord {
     let told = reasons::describe(why, silent, cx).into();
     match (why, waits) {
         (lease::Why::Held(_) | lease::Why::Turn, _) => LeaseRecord::Taken { waits, why: told },
@@ -464,7 +464,7 @@ fn refusal(why: &lease::Why, waits: bool, silent: &SortedMap<Text, Instant>, cx:
     }
 }
 
-fn notify(states: &mut SortedMap<Text, LeaseState>, client: &Client, record: LeaseRecord, cx: &mut Cx<'_>) {
+fn notify(states: &mut BTreeMap<Text, LeaseState>, client: &Client, record: LeaseRecord, cx: &mut Cx<'_>) {
     let state = match &record {
         LeaseRecord::Held(held) => LeaseState::Held(held.number.into()),
         LeaseRecord::Waiting(why) | LeaseRecord::Refused(why) | LeaseRecord::Taken { why, .. } => {

@@ -1,5 +1,7 @@
 //! Explanations for clients of why a lease cannot be acquired.
 
+use std::collections::BTreeMap;
+
 use super::voters::longest_ends_in;
 use crate::cx::Cx;
 use crate::model::voters::why_no_calls;
@@ -8,10 +10,9 @@ use villein_core::gotext::duration;
 use villein_core::lease::Why;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// The reason, with a remedy if the reader may be able to do something.
-pub(super) fn describe(why: &Why, silent: &SortedMap<Text, Instant>, cx: &Cx<'_>) -> String {
+pub(super) fn describe(why: &Why, silent: &BTreeMap<Text, Instant>, cx: &Cx<'_>) -> String {
     match why {
         Why::Unreachable if cx.voters.names().is_empty() => "no quorum: it is being recovered".to_owned(),
         Why::Unreachable => format!("no quorum: {}", silent_voters(silent, cx)),
@@ -44,7 +45,7 @@ pub(super) fn describe(why: &Why, silent: &SortedMap<Text, Instant>, cx: &Cx<'_>
 }
 
 /// The voters that have not answered, since when, and what this agent knows of them as members.
-pub(super) fn silent_voters(voters: &SortedMap<Text, Instant>, cx: &Cx<'_>) -> String {
+pub(super) fn silent_voters(voters: &BTreeMap<Text, Instant>, cx: &Cx<'_>) -> String {
     let silent = |(name, since): (&Text, &Instant)| {
         let what = match cx.node.member(name) {
             None => "not a known member",

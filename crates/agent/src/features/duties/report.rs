@@ -9,6 +9,7 @@ use crate::io::tls::Validity;
 use crate::model::elections::ElectionView;
 use crate::model::leaders::Table;
 use crate::model::peer::{KnownLeases, Offer, PeerMessage};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::catalog::Lists;
 use villein_core::election::LeaseNumber;
@@ -19,7 +20,6 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::request::Ability;
 use villein_rpc::response::DutyAddresses;
-use villein_sorted::SortedMap;
 
 /// State of the duties feature.
 #[derive(Clone, Copy, Debug)]
@@ -69,13 +69,13 @@ impl<'a> Report<'a> {
     }
 
     /// The leases that clients of this host hold or wait for, by name.
-    pub(crate) fn leases(self) -> &'a SortedMap<Text, LeaseState> {
+    pub(crate) fn leases(self) -> &'a BTreeMap<Text, LeaseState> {
         &self.0.states
     }
 
     /// The duties and locks whose guards are blocked, by name.
-    pub(crate) fn blocked(self) -> SortedMap<&'a Text, Blocked<'a>> {
-        let mut all = SortedMap::<&Text, Blocked<'_>>::new();
+    pub(crate) fn blocked(self) -> BTreeMap<&'a Text, Blocked<'a>> {
+        let mut all = BTreeMap::<&Text, Blocked<'_>>::new();
         for state in self.0.guards.states().filter(|state| state.state != Ability::Able) {
             let is_stuck = state.state == Ability::Stuck
                 || all.get(&state.name).is_some_and(|other| other.cause == Cause::Stuck);

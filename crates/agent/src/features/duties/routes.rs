@@ -6,14 +6,14 @@
 use super::{address, outdated};
 use crate::cx::Cx;
 use crate::limits::LEASE_WAYS;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::member::PeerKind;
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 
 /// Addresses of agents by name.
 #[derive(Debug, Default)]
-pub(super) struct Routes(SortedMap<Text, SocketAddr>);
+pub(super) struct Routes(BTreeMap<Text, SocketAddr>);
 
 impl Routes {
     /// Takes note of the address of an agent.

@@ -16,16 +16,16 @@ use crate::cx::Cx;
 use crate::limits::SHARED_PASSES;
 use crate::model::marker::{CheckStage, Marker};
 use crate::model::presence::Presence;
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// The duties whose check this host has seen shared, each with the fingerprint of that check.
 pub(super) type Proofs = Vec<(Text, u64)>;
 
 #[derive(Debug, Default)]
-pub(super) struct SharedChecks(SortedMap<Text, Comparison>);
+pub(super) struct SharedChecks(BTreeMap<Text, Comparison>);
 
 /// The state of one duty.
 #[derive(Debug, Default)]

@@ -5,6 +5,8 @@
 //! [`CLEARING_STUCK`] for a guard that cannot stop its job. Jobs that may still be running then are logged, and their leases
 //! expire.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Duties;
 use crate::cx::Cx;
 use crate::limits::{CLEARING, CLEARING_STUCK};
@@ -15,7 +17,6 @@ use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_core::{election, lease};
 use villein_rpc::response::LeaseRecord;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// End of the agent, as far as its duties are concerned.
 #[derive(Debug)]
@@ -23,7 +24,7 @@ pub(super) struct Shutdown {
     /// Time at which the agent waits no longer.
     until: Instant,
     /// Leases whose work cannot be ended, and since when.
-    stuck: SortedMap<Text, Instant>,
+    stuck: BTreeMap<Text, Instant>,
     /// Time of the last look.
     looked: Instant,
     is_over: bool,
@@ -42,7 +43,7 @@ impl Duties {
         let goes_on =
             ending == Ending::Restart && spares_others && !cx.settings.process_env.run_files.is_empty();
         let (until, looked) = (cx.clock.now + CLEARING, cx.clock.now);
-        self.shutdown = Some(Shutdown { until, stuck: SortedMap::new(), looked, is_over: goes_on });
+        self.shutdown = Some(Shutdown { until, stuck: BTreeMap::new(), looked, is_over: goes_on });
         self.drive_elections(election::Input::Leave, cx);
         if goes_on {
             return self.supervisor.leave();
@@ -81,8 +82,8 @@ impl Duties {
         let now = cx.clock.now;
         let Some(clearing) = self.shutdown.as_mut().filter(|clearing| !clearing.is_over) else { return };
         let held = self.clients.values().filter(|client| client.held.is_some()).map(|client| &client.name);
-        let left: SortedSet<Text> = held.chain(self.supervisor.left()).cloned().collect();
-        let stuck: SortedSet<&Text> = self.guards.stuck().collect();
+        let left: BTreeSet<Text> = held.chain(self.supervisor.left()).cloned().collect();
+        let stuck: BTreeSet<&Text> = self.guards.stuck().collect();
         clearing.stuck.retain(|name, _| stuck.contains(name));
         for name in stuck {
             clearing.stuck.entry(name.clone()).or_insert(now);

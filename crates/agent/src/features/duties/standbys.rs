@@ -6,6 +6,8 @@
 //!
 //! Invariant: neither time, nor a restart, nor the outdated list of a returning host makes this host forget a host that is gone.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::guards::Guards;
 use super::offers::OfferTable;
 use super::shared_checks::{Proofs, SharedChecks};
@@ -27,7 +29,6 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
 use villein_rpc::response::Duty;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// First bytes of the file. The [`Peers`] follow in postcard, and since 0.8 the [`Proofs`], which earlier releases ignore.
 const MAGIC: &[u8] = b"villein standbys 1\n";
@@ -44,9 +45,9 @@ struct Saved {
 #[derive(Debug, Default)]
 pub(super) struct Standbys {
     /// The hosts whose lists announce a removal.
-    removing: SortedSet<Text>,
+    removing: BTreeSet<Text>,
     /// The other hosts of each duty of this host, from the last time that it had a standby.
-    peers: SortedMap<Text, SortedMap<Text, Peer>>,
+    peers: BTreeMap<Text, BTreeMap<Text, Peer>>,
     /// The hosts that an operator has removed through this agent, the oldest first.
     removals: Vec<Removal>,
     pub(super) shared_checks: SharedChecks,
@@ -206,7 +207,7 @@ impl Standbys {
 
     /// If a duty has more hosts in service than it has leaders, they replace the hosts that are gone.
     fn renew(
-        peers: &mut SortedMap<Text, Peer>,
+        peers: &mut BTreeMap<Text, Peer>,
         duty: &Text,
         leaders: usize,
         offers: &OfferTable,
@@ -282,7 +283,7 @@ impl Standbys {
         for removal in &self.removals {
             times.extend([removal.at + REMOVAL_REFUTED, removal.at + REMOVAL_ANNOUNCED]);
         }
-        for peer in self.peers.values().flat_map(SortedMap::values) {
+        for peer in self.peers.values().flat_map(BTreeMap::values) {
             times.extend(peer.list_due);
             times.extend(peer.settled_at);
             times.extend(peer.remaining_drain(cx).map(|time| now + time));
@@ -350,9 +351,9 @@ impl Peer {
 }
 
 /// The hosts that the leaders of a duty miss, and that are gone for this agent too.
-pub(super) fn lost_hosts(duty: &Duty, cx: &Cx<'_>) -> SortedSet<Text> {
+pub(super) fn lost_hosts(duty: &Duty, cx: &Cx<'_>) -> BTreeSet<Text> {
     let lists = duty.holders.iter().filter_map(|holder| cx.lists.get(&holder.node));
-    let mut hosts = SortedSet::new();
+    let mut hosts = BTreeSet::new();
     for marker in lists.flat_map(|list| Marker::all_in(list)) {
         if let Marker::LostStandby { duty: name, host } = marker
             && name == duty.name

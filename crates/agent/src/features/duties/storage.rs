@@ -10,13 +10,13 @@ use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::ids::FileOwner;
 use crate::io::{Contents, FileContents, FileId, FileOp};
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use villein_core::lease::Input;
 use villein_core::note::Level;
 use villein_core::time::Duration;
-use villein_sorted::SortedMap;
 
 /// What the files hold: the bound, and the longest time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(super) struct Found {
 /// The files, and the operations on them that are under way.
 #[derive(Debug, Default)]
 pub(super) struct Storage {
-    under_way: SortedMap<FileId, Task>,
+    under_way: BTreeMap<FileId, Task>,
     found: Found,
     /// What the last voter has granted; empty if that is not known.
     memory: Vec<u8>,

@@ -2,6 +2,8 @@
 //!
 //! Invariant: a host counts as the holder of a lease only if a majority of the voters says so.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Report, reasons, standbys};
 use crate::cx::Cx;
 use crate::limits::PROBLEM_NAMES;
@@ -13,7 +15,6 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::Reply;
 use villein_rpc::response::{Duties, Duty, Holder, Stuck, VoterState};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// All leases of the cluster, as the voters know them.
 #[derive(Debug, Default)]
@@ -21,21 +22,21 @@ pub(crate) struct Summary {
     /// The list as clients get it.
     pub(crate) duties: Duties,
     /// Voters that have just started, and will vote within moments.
-    pub(crate) starting_voters: SortedSet<Text>,
+    pub(crate) starting_voters: BTreeSet<Text>,
     /// The names that hosts offer as duties. Other leases are those of locks.
-    pub(crate) offered: SortedSet<Text>,
+    pub(crate) offered: BTreeSet<Text>,
     /// Duties without a holder that are in the middle of a normal failover.
-    pub(crate) failing_over: SortedSet<Text>,
+    pub(crate) failing_over: BTreeSet<Text>,
     /// Duties that have a leader and have lost their last standby, with the hosts that cannot run them and their reasons.
-    pub(crate) without_standby: SortedMap<Text, (Vec<Text>, String)>,
+    pub(crate) without_standby: BTreeMap<Text, (Vec<Text>, String)>,
     /// Duties with the holders of their leases that do not offer them.
     pub(crate) foreign_holders: Vec<(Text, Text)>,
     /// The duties that hosts offer with `"quorum": false`.
-    pub(crate) without_quorum: SortedSet<Text>,
+    pub(crate) without_quorum: BTreeSet<Text>,
     /// Those of them that other hosts offer with a quorum: the hosts with one, and those without.
-    pub(crate) mixed: SortedMap<Text, [Vec<Text>; 2]>,
+    pub(crate) mixed: BTreeMap<Text, [Vec<Text>; 2]>,
     /// Those that several hosts lead, none of which gives way, and since when.
-    pub(crate) overlaps: SortedMap<Text, Duration>,
+    pub(crate) overlaps: BTreeMap<Text, Duration>,
 }
 
 impl Summary {
@@ -50,7 +51,7 @@ impl Summary {
     /// The leases that are known not to be duties.
     fn locks(&self, report: Report<'_>, cx: &Cx<'_>) -> Vec<Text> {
         // Voters that have just started know no offers, and outdated agents may make none.
-        let led: SortedSet<&Text> = report.terms().open().map(|term| &term.id.duty).collect();
+        let led: BTreeSet<&Text> = report.terms().open().map(|term| &term.id.duty).collect();
         let makes_offers =
             |host: &Text| cx.node.member(host).is_some_and(|member| member.versions.is_agent());
 
@@ -68,7 +69,7 @@ impl Summary {
     pub(super) fn add(
         &mut self,
         mut duty: Duty,
-        offers: Option<&SortedMap<Text, Offer>>,
+        offers: Option<&BTreeMap<Text, Offer>>,
         is_vacant: bool,
         cx: &Cx<'_>,
     ) {
@@ -85,7 +86,7 @@ impl Summary {
 }
 
 /// The offers in the answers of the voters, by duty and host.
-pub(super) type ReportedOffers = SortedMap<Text, SortedMap<Text, Offer>>;
+pub(super) type ReportedOffers = BTreeMap<Text, BTreeMap<Text, Offer>>;
 
 fn is_drained(host: &Text, cx: &Cx<'_>) -> bool {
     cx.node
@@ -104,7 +105,7 @@ pub(super) fn merged(
     // The list that most voters have is the one that counts.
     let list = lists().max_by_key(|list| lists().filter(|other| other == list).count());
     let mut summary = Summary { offered: offers.keys().cloned().collect(), ..Summary::default() };
-    let mut leases: SortedMap<Text, Vec<KnownLease>> =
+    let mut leases: BTreeMap<Text, Vec<KnownLease>> =
         offers.keys().map(|name| (name.clone(), Vec::new())).collect();
     for (node, answer) in voters {
         let why = match answer {
@@ -144,12 +145,12 @@ pub(super) fn merged(
 }
 
 /// Whether any of the hosts that offer a duty can run it.
-fn has_candidate(offers: &SortedMap<Text, Offer>) -> bool {
+fn has_candidate(offers: &BTreeMap<Text, Offer>) -> bool {
     offers.values().any(|offer| offer.why.is_empty())
 }
 
 /// Whether a host that holds the lease of a duty is known not to offer it, so that a lock has taken the lease.
-fn is_foreign(host: &Text, duty: &Text, offers: &SortedMap<Text, Offer>, cx: &Cx<'_>) -> bool {
+fn is_foreign(host: &Text, duty: &Text, offers: &BTreeMap<Text, Offer>, cx: &Cx<'_>) -> bool {
     // A lock that is stuck makes an offer too.
     if offers.contains_key(host) || offers.values().all(|offer| offer.is_stuck) {
         return false;
@@ -163,7 +164,7 @@ fn is_foreign(host: &Text, duty: &Text, offers: &SortedMap<Text, Offer>, cx: &Cx
 }
 
 /// Adds what the hosts say of a duty. Their reasons matter only if it `is_vacant`: the voters could grant it.
-fn explain(duty: &mut Duty, offers: &SortedMap<Text, Offer>, is_vacant: bool) {
+fn explain(duty: &mut Duty, offers: &BTreeMap<Text, Offer>, is_vacant: bool) {
     let stuck = offers.iter().filter(|(_, offer)| offer.is_stuck);
     duty.stuck = stuck.map(|(node, offer)| Stuck { node: node.clone(), why: offer.why.clone() }).collect();
     if !is_vacant || has_candidate(offers) {
@@ -173,7 +174,7 @@ fn explain(duty: &mut Duty, offers: &SortedMap<Text, Offer>, is_vacant: bool) {
 }
 
 /// Why no host can take over from the leader. A duty of a single host has no standby to lose, and a drain is planned.
-fn lost_standby(duty: &Duty, offers: &SortedMap<Text, Offer>, cx: &Cx<'_>) -> Option<(Vec<Text>, String)> {
+fn lost_standby(duty: &Duty, offers: &BTreeMap<Text, Offer>, cx: &Cx<'_>) -> Option<(Vec<Text>, String)> {
     let mut others = offers.clone();
     others.retain(|node, _| duty.holders.iter().all(|holder| holder.node != *node));
     let lost = standbys::lost_hosts(duty, cx);
@@ -195,7 +196,7 @@ fn lost_standby(duty: &Duty, offers: &SortedMap<Text, Offer>, cx: &Cx<'_>) -> Op
 
 /// `on web1 and web2, REASON; on web3, OTHER`
 fn reasons_of<'a>(offers: impl Iterator<Item = (&'a Text, &'a Offer)>) -> String {
-    let mut hosts = SortedMap::<&Text, Vec<Text>>::new();
+    let mut hosts = BTreeMap::<&Text, Vec<Text>>::new();
     for (node, offer) in offers {
         hosts.entry(&offer.why).or_default().push(node.clone());
     }
@@ -205,7 +206,7 @@ fn reasons_of<'a>(offers: impl Iterator<Item = (&'a Text, &'a Offer)>) -> String
 
 /// Sums up what several voters know of a lease.
 fn duty(name: Text, known: &[KnownLease], (votes, majority): (usize, usize)) -> Duty {
-    let mut grants = SortedMap::<(&Text, u64), (usize, u64)>::new();
+    let mut grants = BTreeMap::<(&Text, u64), (usize, u64)>::new();
     for (node, number, seconds) in known.iter().flat_map(|lease| &lease.holders) {
         let (count, longest) = grants.entry((node, *number)).or_default();
         (*count, *longest) = (*count + 1, (*longest).max(*seconds));

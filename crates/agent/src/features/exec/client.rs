@@ -10,6 +10,7 @@ use crate::io::{ChildStatus, Conn};
 use crate::limits::{EXEC_INPUT, EXEC_POSTPONED};
 use crate::model::peer::{PeerMessage, Piece, Request, trailer};
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::exchange_error::ExchangeError;
@@ -17,7 +18,6 @@ use villein_core::io::StreamId;
 use villein_core::member::{Absence, CallNews, PeerKind, Status};
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Text, request};
-use villein_sorted::SortedMap;
 
 /// Refusal of a command for which there is no room.
 const TOO_MANY: &str = "this agent has too many commands in progress: run fewer at once (-at-once)";
@@ -25,11 +25,11 @@ const TOO_MANY: &str = "this agent has too many commands in progress: run fewer 
 /// Commands that clients of this agent have asked for.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
-    calls: SortedMap<StreamId, RequestId>,
+    calls: BTreeMap<StreamId, RequestId>,
     /// Commands that wait for the end of a restart.
-    postponed: SortedMap<RequestId, (request::Exec, Signing)>,
+    postponed: BTreeMap<RequestId, (request::Exec, Signing)>,
     /// Requests that have left, and whose signature may still be needed.
-    signing: SortedMap<RequestId, Signing>,
+    signing: BTreeMap<RequestId, Signing>,
 }
 
 /// Progress of a request's signature. Each step happens once, so a target cannot flood a client with nonces.
@@ -92,7 +92,8 @@ impl Requests {
 
     /// Asks the hosts whose restart is over.
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
-        let due = self.postponed.take_if(|_, (asked, _)| !is_restarting(asked, cx));
+        let due =
+            self.postponed.extract_if(.., |_, (asked, _)| !is_restarting(asked, cx)).collect::<Vec<_>>();
         for (client, (asked, signing)) in due {
             self.ask(client, asked, signing, cx);
         }

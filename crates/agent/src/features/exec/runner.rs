@@ -15,6 +15,7 @@ use crate::io::{ChildId, ChildStatus, FileContents, FileId, Printed, Program};
 use crate::limits::{EXEC_HISTORY_WAIT, EXEC_LOGGED_NAME, EXEC_NONCE_LIFETIME, EXEC_RUNNING};
 use crate::model::peer::{PeerMessage, Request, trailer};
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::gotext::duration;
@@ -23,7 +24,6 @@ use villein_core::member::CallNews;
 use villein_core::note::Level;
 use villein_core::rng::Rng;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 const UNSIGNED: &str = "this host runs only signed requests: use 'villein exec -signing-key=PATH'";
 const EXPIRED: &str = "the signature did not arrive in time: run the command again";
@@ -34,11 +34,11 @@ const CANCELLED: &str = "it was cancelled before it started";
 pub(crate) struct Runner {
     runs: Vec<Run>,
     /// Requests that wait for their signature. The node's limit on calls bounds them.
-    challenges: SortedMap<StreamId, Challenge>,
+    challenges: BTreeMap<StreamId, Challenge>,
     nonces: Rng,
     history: KeyHistory,
     /// Requests that wait until the history is read. The same limit bounds them.
-    deferred: SortedMap<StreamId, Deferred>,
+    deferred: BTreeMap<StreamId, Deferred>,
 }
 
 #[derive(Debug)]
@@ -85,10 +85,10 @@ impl Runner {
     pub(super) fn new(seed: [u8; 32]) -> Runner {
         Runner {
             runs: Vec::new(),
-            challenges: SortedMap::new(),
+            challenges: BTreeMap::new(),
             nonces: Rng::new(seed),
             history: KeyHistory::NoKeys,
-            deferred: SortedMap::new(),
+            deferred: BTreeMap::new(),
         }
     }
 
@@ -250,10 +250,10 @@ impl Runner {
     /// Starts new commands, ends those that were stopped, and expires nonces.
     pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
-        for (_, challenge) in self.challenges.take_if(|_, challenge| challenge.expires <= now) {
+        for (_, challenge) in self.challenges.extract_if(.., |_, challenge| challenge.expires <= now) {
             challenge.request.refuse(EXPIRED, cx);
         }
-        for (_, deferred) in self.deferred.take_if(|_, deferred| deferred.expires <= now) {
+        for (_, deferred) in self.deferred.extract_if(.., |_, deferred| deferred.expires <= now) {
             deferred.request.refuse(UNKNOWN_HISTORY, cx);
         }
         for run in &mut self.runs {

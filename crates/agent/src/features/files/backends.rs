@@ -8,9 +8,9 @@ use crate::io::is_link_local;
 use crate::model::host::Host;
 use crate::model::service::Services;
 use crate::render::mentions::Mentions;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_core::text::Text;
-use villein_sorted::SortedSet;
 use villein_template::Names;
 
 /// An address to which a file sends traffic.
@@ -25,9 +25,9 @@ pub(crate) struct Backend {
 /// The backends of one file.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
-    pub(super) present: SortedSet<Backend>,
+    pub(super) present: BTreeSet<Backend>,
     /// Those of the contents that the running round has made.
-    next: Option<SortedSet<Backend>>,
+    next: Option<BTreeSet<Backend>>,
 }
 
 impl Listing {
@@ -45,11 +45,11 @@ impl Listing {
         let mentions = Mentions::of(output);
         let hosts: Vec<&Host> = hosts.collect();
 
-        let mut found = SortedSet::new();
+        let mut found = BTreeSet::new();
         if rule.choice.service().is_none() && *names == Names::default() {
             found.extend(hosts.iter().flat_map(|host| of_member(host, &mentions)));
         } else {
-            let hosts: SortedSet<&Text> = hosts.iter().map(|host| &host.member.name).collect();
+            let hosts: BTreeSet<&Text> = hosts.iter().map(|host| &host.member.name).collect();
             for one in hosts.into_iter().flat_map(|host| services.on(host)) {
                 let (host, addr) = (&one.host().name, one.addr());
                 let is_read = rule.choice.is_for(one.service().0) || names.contains(one.service().0);

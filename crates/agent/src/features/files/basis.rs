@@ -16,6 +16,7 @@ use crate::model::service::{Provider, ServiceName, Services};
 use crate::render::Form;
 use crate::render::selector::{Choice, Chosen, choose_services};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use villein_core::catalog::List;
 use villein_core::member::{Member, MemberHead, Status};
@@ -23,7 +24,6 @@ use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::response;
-use villein_sorted::{SortedSet, StableSort};
 use villein_template::Names;
 
 /// What a file is made from.
@@ -68,7 +68,7 @@ pub(super) enum Memory {
     /// What the previous agent has stored.
     Stored {
         /// The members whose failure it has not believed.
-        doubted: SortedSet<Text>,
+        doubted: BTreeSet<Text>,
         /// When to use it. Most agents join before that.
         due: Option<Instant>,
     },
@@ -112,7 +112,7 @@ impl Memory {
 impl Proposal {
     /// `own` is this host with its new tags, and `list` has its new instances.
     pub(super) fn new(own: Member, list: List, basis: &Basis, cx: &mut Cx<'_>) -> Proposal {
-        let mut view = View::capture(&SortedSet::new(), cx);
+        let mut view = View::capture(&BTreeSet::new(), cx);
         view.set_member(&own);
         let provider = Arc::new(Provider::new(own.clone(), Some(&Arc::new(list))));
         view.services.to_mut().replace(&own.name, Some(&provider));
@@ -175,14 +175,14 @@ impl Basis {
         view.services.to_mut().replace(&own.name, cx.services.provider(&own.name));
         view.leaders.retain(|(_, leader)| leader.name != own.name);
         view.leaders.extend(leaders(cx).into_iter().filter(|(_, leader)| leader.name == own.name));
-        view.leaders.stable_sort_by_key(|(duty, leader)| (duty.clone(), leader.name.clone()));
+        view.leaders.sort_by_cached_key(|(duty, leader)| (duty.clone(), leader.name.clone()));
         view
     }
 }
 
 impl View<'_> {
     /// The present state, in which the `doubted` members have not failed.
-    fn capture(doubted: &SortedSet<Text>, cx: &mut Cx<'_>) -> View<'static> {
+    fn capture(doubted: &BTreeSet<Text>, cx: &mut Cx<'_>) -> View<'static> {
         let mut view = View {
             members: cx.member_cache.records(cx.node),
             services: Cow::Owned(cx.services.clone()),
@@ -223,8 +223,8 @@ fn providers(rule: &FileRule, form: &Form, names: &Names, cx: &Cx<'_>) -> Option
     let own = rule.choice.service().filter(|_| !matches!(form, Form::Prometheus { .. }))?;
     let services = names.listed()?.map(str::as_bytes).chain([own.as_bytes()]);
 
-    let mut hosts = SortedSet::new();
-    let mut failed = SortedSet::new();
+    let mut hosts = BTreeSet::new();
+    let mut failed = BTreeSet::new();
     for host in services.flat_map(|service| cx.services.providers_of(service)) {
         hosts.insert(host.member.name.as_bytes());
         if rule.keep_last && host.member.status == Status::Failed {
@@ -255,7 +255,7 @@ pub(super) fn keep_presumed(chosen: &mut Chosen, names: &Names, choice: &Choice,
     }
 
     let serving = chosen.services.iter().filter(|(_, host)| serves(host));
-    let covered: SortedSet<_> = serving.map(|(name, _)| ServiceName(name.clone())).collect();
+    let covered: BTreeSet<_> = serving.map(|(name, _)| ServiceName(name.clone())).collect();
     let is_covered = |name: &String| covered.contains(&ServiceName(name.clone()));
     chosen.services.retain(|(name, host)| is_other(host) || is_covered(name));
     chosen.services.extend(kept.services.into_iter().filter(|(name, _)| !is_covered(name)));

@@ -13,11 +13,11 @@ use crate::model::{https, out_of_service};
 use crate::render::extras::Extras;
 use crate::render::selector::choose_services;
 use crate::render::{Contents, Form, keep_last};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_rpc::response;
-use villein_sorted::SortedSet;
 use villein_template::{Names, Reads};
 
 /// The inputs of one render.
@@ -33,7 +33,7 @@ pub(super) struct Dependencies {
     /// Set if its template has read them.
     leaders: Option<Vec<(Text, response::Member)>>,
     /// Addresses of failed hosts. `keep_last` drops such a host when any live member has its address.
-    failed: SortedSet<IpAddr>,
+    failed: BTreeSet<IpAddr>,
     /// The selection, if it is to be verified.
     selected: Option<Vec<Visible>>,
 }

@@ -14,14 +14,14 @@ use crate::cx::ids::ChildOwner;
 use crate::io::{ChildId, ChildStatus};
 use crate::limits::{DISK_CHECK_INTERVAL, DISK_CHECK_POSTPONED, DISK_CHECK_SOON, FILE_COMMAND};
 use crate::text::escape;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::SortedSet;
 
 #[derive(Debug, Default)]
 pub(super) struct DiskChecks {
-    queue: SortedSet<(Instant, PathBuf)>,
+    queue: BTreeSet<(Instant, PathBuf)>,
     running: Option<Run>,
 }
 

@@ -30,13 +30,13 @@ use crate::render::selector::{Chosen, choose_services, omit_expelled};
 use crate::render::template::Template;
 use crate::render::{Contents, Form, hosts, keep_last, prometheus};
 use crate::text::escape;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use villein_core::gotext;
 use villein_core::member::{Member, MemberHead, Status};
 use villein_core::note::Level;
 use villein_core::time::Duration;
-use villein_sorted::{SortedMap, SortedSet};
 use villein_template::Names;
 
 /// A file of the configuration.
@@ -48,7 +48,7 @@ pub(super) struct GeneratedFile {
     /// The template, once it is read.
     template: Option<Template>,
     /// The services that its text names. Finding them compiles it, so that is done only when it changes.
-    named_services: SortedSet<String>,
+    named_services: BTreeSet<String>,
     template_use: TemplateUse,
     /// Set while the template on the disk may be one that `villein reload` has refused or taken back. Not even a failure then
     /// has it read.
@@ -62,7 +62,7 @@ pub(super) struct GeneratedFile {
     /// Set if it has values of the store.
     pub(super) lookups: Option<Lookups>,
     /// Warnings about the contents that were rendered last.
-    warnings: SortedSet<String>,
+    warnings: BTreeSet<String>,
     /// Number of members in the contents that were made last, and their distances there.
     members: usize,
     distances: Distances,
@@ -133,14 +133,14 @@ impl GeneratedFile {
             lost,
             basis: Basis::Present,
             template: None,
-            named_services: SortedSet::new(),
+            named_services: BTreeSet::new(),
             template_use: TemplateUse::Read,
             is_template_pinned: false,
             held_for: None,
             fault: None,
             lack: None,
             lookups,
-            warnings: SortedSet::new(),
+            warnings: BTreeSet::new(),
             members: 0,
             distances: Distances::default(),
             made: None,
@@ -498,7 +498,7 @@ impl GeneratedFile {
     ) -> Result<(Contents, Kept), String> {
         let (node, choice) = (cx.node, &self.rule.choice);
         let me = self.basis.own_host(cx);
-        let mut kept = SortedMap::new();
+        let mut kept = BTreeMap::new();
         if self.rule.keep_last {
             kept = keep_last::instances(&self.names, choice, form, chosen, &view.members, &view.services);
         }
@@ -680,7 +680,7 @@ impl GeneratedFile {
         has_services && may_ask || !self.rule.choice.records(&of_member(member), services).is_empty()
     }
 
-    pub(super) fn named_services(&self) -> &SortedSet<String> {
+    pub(super) fn named_services(&self) -> &BTreeSet<String> {
         &self.named_services
     }
 

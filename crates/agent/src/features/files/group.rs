@@ -21,10 +21,10 @@ use crate::cx::ids::FileOwner;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, FileOp, Overwrite};
 use crate::limits::{FILE_LOOK, LOADED_AGAIN};
 use crate::model::contact::StaleReason;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// Files with the same `reload`, or one without.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ struct OpenRound {
     awaited_since: Instant,
     purpose: Purpose,
     /// Files that it leaves as they are. Its success says nothing about them, although it may make up for their reload.
-    spared: SortedSet<PathBuf>,
+    spared: BTreeSet<PathBuf>,
     /// Whether one of its files has values of the store.
     has_values: bool,
     /// Whether a reload waits for it.
@@ -215,7 +215,7 @@ impl Group {
 
     /// The files of the running round that a reload has taken from this group.
     pub(super) fn lost_files(&self) -> impl Iterator<Item = &PathBuf> {
-        let own: SortedSet<&PathBuf> = self.files.iter().map(|file| &file.rule.plan.path).collect();
+        let own: BTreeSet<&PathBuf> = self.files.iter().map(|file| &file.rule.plan.path).collect();
         self.running.iter().flat_map(|running| running.round.paths()).filter(move |path| !own.contains(path))
     }
 
@@ -314,7 +314,7 @@ impl Group {
             awaited: Awaited::NOTHING,
             awaited_since: cx.clock.now,
             purpose,
-            spared: SortedSet::new(),
+            spared: BTreeSet::new(),
             has_values: false,
             is_owed: std::mem::take(&mut self.owes_round),
             precedes_refresh: false,

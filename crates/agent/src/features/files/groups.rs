@@ -9,9 +9,9 @@ use super::manifest::Manifest;
 use crate::cx::Cx;
 use crate::limits::FILE_ROUNDS;
 use crate::model::contact::StaleReason;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Groups {
@@ -21,9 +21,9 @@ pub(super) struct Groups {
     /// Places of those whose round has ended since [`take_ended`](Groups::take_ended).
     ended: Vec<usize>,
     /// Places of the others, by the time of their next round.
-    queue: SortedSet<(Instant, usize)>,
+    queue: BTreeSet<(Instant, usize)>,
     /// Files on which the round of their former group still works.
-    moved: SortedSet<PathBuf>,
+    moved: BTreeSet<PathBuf>,
     /// The doubt under which the queue was made.
     stale: Option<StaleReason>,
 }
@@ -64,9 +64,9 @@ impl Groups {
 
     /// Takes up these files, for which a round is due now. The round of a group that has none any more comes to its end.
     pub(super) fn restart(&mut self, files: Vec<GeneratedFile>, now: Instant) {
-        let mut places: SortedMap<Reader, usize> =
+        let mut places: BTreeMap<Reader, usize> =
             self.all.iter().map(|group| group.reader().clone()).zip(0..).collect();
-        let mut sorted: SortedMap<usize, Vec<GeneratedFile>> = SortedMap::new();
+        let mut sorted: BTreeMap<usize, Vec<GeneratedFile>> = BTreeMap::new();
         for file in files {
             let at = *places.entry(Reader::of(&file.rule)).or_insert_with_key(|reader| {
                 self.all.push(Group::new(reader.clone(), now));
@@ -83,7 +83,7 @@ impl Groups {
         self.change(|_| {});
     }
 
-    fn find_moved(&self) -> SortedSet<PathBuf> {
+    fn find_moved(&self) -> BTreeSet<PathBuf> {
         self.all.iter().filter(|group| group.is_busy()).flat_map(Group::lost_files).cloned().collect()
     }
 

@@ -4,20 +4,19 @@
 
 use crate::limits::REVISIONS_KNOWN;
 use crate::render::revision::Revision;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_sorted::SortedSet;
 
 #[derive(Debug, Default)]
 pub(super) struct Loaded {
     present: Contents,
     /// Members of the contents that the running round has made.
-    next: Option<SortedSet<Text>>,
+    next: Option<BTreeSet<Text>>,
     /// Members of the contents that have stayed although their reload has failed. The reader may have started with any of them.
-    kept: SortedSet<Text>,
+    kept: BTreeSet<Text>,
     /// The members of the latest revisions, the oldest first.
-    revisions: VecDeque<(Revision, SortedSet<Text>)>,
+    revisions: VecDeque<(Revision, BTreeSet<Text>)>,
 }
 
 #[derive(Debug, Default)]
@@ -26,7 +25,7 @@ enum Contents {
     Unread,
     /// An earlier agent, or another entry, has made them, so only their text is known.
     Inherited(Vec<u8>),
-    Members(SortedSet<Text>),
+    Members(BTreeSet<Text>),
 }
 
 impl Loaded {
@@ -37,7 +36,7 @@ impl Loaded {
         }
     }
 
-    pub(super) fn on_made(&mut self, members: SortedSet<Text>, revision: Option<Revision>) {
+    pub(super) fn on_made(&mut self, members: BTreeSet<Text>, revision: Option<Revision>) {
         if let Some(revision) = revision.filter(|new| self.revisions.iter().all(|(known, _)| known != new)) {
             if self.revisions.len() == REVISIONS_KNOWN {
                 self.revisions.pop_front();

@@ -8,10 +8,10 @@ use super::schedule::Urgency;
 use super::verified;
 use crate::render::extras::{Lookup, Values};
 use crate::render::template::Template;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::store::kv::Scope;
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// Why contents cannot be made, although nothing has failed.
@@ -28,7 +28,7 @@ pub(super) struct Lookups {
     pub(super) template: u64,
     pub(super) was_complete: bool,
     /// What it reads; `None` until there is an answer.
-    pub(super) scopes: SortedMap<Scope, Option<verified::Values>>,
+    pub(super) scopes: BTreeMap<Scope, Option<verified::Values>>,
     /// Whether the cache has not seen the last render yet.
     pub(super) has_news: bool,
 }
@@ -38,7 +38,7 @@ impl Lookups {
         Lookups {
             template: xxh64(template.text.as_bytes(), 0),
             was_complete: false,
-            scopes: SortedMap::new(),
+            scopes: BTreeMap::new(),
             has_news: true,
         }
     }
@@ -85,7 +85,7 @@ impl Lookups {
             Lookup::Tree(prefix) => Scope::Tree(prefix.into()),
         };
         let used = table.used().into_iter().map(scope);
-        let used: SortedMap<_, _> =
+        let used: BTreeMap<_, _> =
             used.map(|scope| (scope.clone(), self.scopes.remove(&scope).flatten())).collect();
         let reasons = || used.values().flatten().filter_map(|outcome| outcome.as_ref().err().copied());
         let verdict = match reasons().next() {

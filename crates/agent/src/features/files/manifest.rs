@@ -8,10 +8,10 @@ use super::verdicts::Verdicts;
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::io::{FileContents, FileId};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
-use villein_sorted::SortedSet;
 
 /// Head of the list.
 const HEAD: &[u8] = b"# Files that villein has written\n";
@@ -22,9 +22,9 @@ pub(super) struct Manifest {
     is_read: bool,
     /// Whether files were added since the list was last handed to the disk.
     is_behind: bool,
-    generated: SortedSet<PathBuf>,
+    generated: BTreeSet<PathBuf>,
     /// Those that have been rendered without values of the store, and not with any since. It is not stored.
-    without_values: SortedSet<PathBuf>,
+    without_values: BTreeSet<PathBuf>,
     /// Rounds need these too before they begin.
     pub(super) verdicts: Verdicts,
 }

@@ -62,6 +62,7 @@ use crate::model::contact::StaleReason;
 use crate::model::service::Provider;
 use crate::model::service::changes::Change;
 use crate::render::given_templates::GivenTemplates;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -70,7 +71,6 @@ use villein_core::snapshot::Snapshot;
 use villein_core::store::kv;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// All generated files.
 #[derive(Debug, Default)]
@@ -93,7 +93,7 @@ pub(crate) struct Files {
     presumes_failure: bool,
     memory: Memory,
     /// The count of changes at the failure of each member that was seen to fail.
-    failed_at: SortedMap<Text, u64>,
+    failed_at: BTreeMap<Text, u64>,
     /// What follows from these four. Each file has a copy.
     basis: Basis,
     seen: Seen,
@@ -161,7 +161,7 @@ struct Seen {
 /// Members that had failed before the restart, and whose tags the snapshot of an earlier release does not tell.
 #[derive(Debug, Default)]
 struct Lost {
-    names: SortedSet<String>,
+    names: BTreeSet<String>,
     /// Time at which their cluster forgets them.
     until: Instant,
 }
@@ -233,7 +233,7 @@ impl Files {
 
     /// Takes up the files of the configuration after it was read. Templates are read again.
     fn reload(&mut self, cx: &mut Cx<'_>) {
-        let mut before: SortedMap<PathBuf, GeneratedFile> =
+        let mut before: BTreeMap<PathBuf, GeneratedFile> =
             self.groups.take_files().map(|file| (file.rule.plan.path.clone(), file)).collect();
         let mut files = Vec::new();
         for rule in &cx.settings.dynamic.files {

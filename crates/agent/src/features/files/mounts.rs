@@ -2,6 +2,8 @@
 //!
 //! Invariant: a copy is checked only while no round works on its file, because `reload` may restart the container.
 
+use std::collections::BTreeMap;
+
 use super::file::GeneratedFile;
 use super::groups::Groups;
 use crate::cx::Cx;
@@ -10,7 +12,6 @@ use crate::limits::{MOUNTS_ANSWER, MOUNTS_INTERVAL, MOUNTS_OUTDATED, MOUNTS_PAUS
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 /// Identifies the contents of a file by the time at which this agent has written them.
 type Version = Option<Instant>;
@@ -18,7 +19,7 @@ type Version = Option<Instant>;
 #[derive(Debug, Default)]
 pub(super) struct Mounts {
     /// The last findings, by the bytes of each path.
-    checked: SortedMap<Vec<u8>, Finding>,
+    checked: BTreeMap<Vec<u8>, Finding>,
     search: Option<Search>,
     /// When the last search has ended, and when the next one is due.
     ended_at: Instant,
@@ -34,7 +35,7 @@ struct Finding {
 
 #[derive(Debug)]
 struct Search {
-    versions: SortedMap<Vec<u8>, Version>,
+    versions: BTreeMap<Vec<u8>, Version>,
     /// Until then drains wait for it; `None` afterwards.
     awaited_until: Option<Instant>,
 }
@@ -80,7 +81,7 @@ impl Mounts {
             // A file system that hangs in some container must not hold up every drain.
             search.awaited_until.take_if(|until| *until <= now);
         } else if self.due.take_if(|due| *due <= now).is_some() {
-            let versions: SortedMap<_, _> =
+            let versions: BTreeMap<_, _> =
                 groups.idle_files().map(|file| (key(file).to_vec(), version(file))).collect();
             cx.out.find_mounts(versions.keys().cloned().collect());
             self.search = Some(Search { versions, awaited_until: Some(now + MOUNTS_ANSWER) });
@@ -91,7 +92,7 @@ impl Mounts {
         let Some(Search { versions, .. }) = self.search.take() else { return };
         self.gap = found.gap;
         self.ended_at = cx.clock.now;
-        let mut copies: SortedMap<Vec<u8>, Vec<MountedCopy>> = SortedMap::new();
+        let mut copies: BTreeMap<Vec<u8>, Vec<MountedCopy>> = BTreeMap::new();
         for copy in found.copies {
             copies.entry(copy.path.clone()).or_default().push(copy);
         }

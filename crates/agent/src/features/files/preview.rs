@@ -21,13 +21,13 @@ use crate::limits::{FILE_COMMAND, PREVIEW_VALUE_ROUNDS, PREVIEW_WAIT};
 use crate::model::encryption::EncryptedPrefixes;
 use crate::render::given_templates::GivenTemplate;
 use crate::render::template::Template;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use villein_core::catalog::List;
 use villein_core::member::Member;
 use villein_core::store::kv::{Error, Outcome, Scope};
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 const OWNER: FileOwner = FileOwner::Reload;
 
@@ -37,7 +37,7 @@ pub(crate) struct FilePreview {
     /// A copy of the file that runs at this path.
     running: Option<GeneratedFile>,
     /// The results of reads from the store, beginning with the agent's cache.
-    values: SortedMap<Scope, Values>,
+    values: BTreeMap<Scope, Values>,
     /// Those of the new configuration.
     prefixes: Arc<EncryptedPrefixes>,
     /// The scopes whose values the running file gets.
@@ -434,7 +434,7 @@ impl FilePreview {
 /// Renders a file until it has all that it reads of these values. It needs more only if they lack a scope.
 fn draft(
     file: &mut GeneratedFile,
-    values: &SortedMap<Scope, Values>,
+    values: &BTreeMap<Scope, Values>,
     now: Option<&[u8]>,
     cx: &mut Cx<'_>,
 ) -> Result<Draft, NoDraft> {
@@ -451,7 +451,7 @@ fn draft(
     Err(NoDraft::Failed("it reads other keys in each render".to_owned()))
 }
 
-fn unknown_scopes(file: &GeneratedFile, values: &SortedMap<Scope, Values>) -> Vec<Scope> {
+fn unknown_scopes(file: &GeneratedFile, values: &BTreeMap<Scope, Values>) -> Vec<Scope> {
     let scopes = file.lookups.iter().flat_map(|lookups| lookups.scopes.keys());
     scopes.filter(|scope| !values.contains_key(*scope)).cloned().collect()
 }

@@ -14,13 +14,12 @@ use crate::model::out_of_service::OutOfService;
 use crate::model::problem::Dependency;
 use crate::model::service::Services;
 use crate::render::template::Template;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use villein_core::member::Member;
 use villein_core::store::kv;
 use villein_core::time::Instant;
-use villein_sorted::SortedSet;
 
 /// State of all generated files.
 #[derive(Clone, Copy, Debug)]
@@ -155,7 +154,7 @@ pub(crate) enum Wait {
 
 impl<'a> Report<'a> {
     /// The services that templates look up by their names, in lower case.
-    pub(crate) fn named_services(self) -> SortedSet<&'a str> {
+    pub(crate) fn named_services(self) -> BTreeSet<&'a str> {
         self.0.groups.files().flat_map(GeneratedFile::named_services).map(String::as_str).collect()
     }
 
@@ -219,7 +218,7 @@ impl<'a> Report<'a> {
     }
 
     /// The files with `probe_backends`, each with the backends that it lists.
-    pub(crate) fn backends(self) -> impl Iterator<Item = (String, &'a SortedSet<Backend>)> {
+    pub(crate) fn backends(self) -> impl Iterator<Item = (String, &'a BTreeSet<Backend>)> {
         let files = self.0.groups.files().filter(|file| file.rule.probes_backends());
         files.map(|file| (file.shown(), &file.backends.present))
     }

@@ -10,7 +10,6 @@ use crate::model::records::of_member;
 use crate::model::service::Health;
 use villein_core::member::{Member, Status};
 use villein_rpc::response;
-use villein_sorted::StableSort;
 
 pub(super) fn lacking(rule: &FileRule, cx: &Cx<'_>) -> Vec<Dependency> {
     if let Some(service) = rule.choice.service() {
@@ -22,7 +21,7 @@ pub(super) fn lacking(rule: &FileRule, cx: &Cx<'_>) -> Vec<Dependency> {
     let mut missing: Vec<Member> = expected.filter(|member| is_missing(member, rule)).collect();
 
     // A single failure makes the shortage unplanned, so it must not fall off the end of the list.
-    missing.stable_sort_by_key(is_in_maintenance);
+    missing.sort_by_cached_key(is_in_maintenance);
     missing.into_iter().take(PROBLEM_NAMES).map(|member| Dependency::Member(member.name)).collect()
 }
 

@@ -12,24 +12,24 @@ use crate::cx::state_file::{self, StateFile};
 use crate::io::{FileContents, FileId};
 use crate::limits::{CONSUL_WAIT, VALUE_WAIT};
 use crate::model::encryption::{EncryptedPrefixes, KeyFault};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::store::encode;
 use villein_core::store::kv::{Block, Error, Found, Outcome, Scope};
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 use xxhash_rust::xxh64::xxh64;
 
 const MAGIC: &[u8] = b"villein values 1\n";
 
 /// The store's ID, the templates that have had all their values, and the results.
-type Stored = (Option<u64>, SortedSet<u64>, Vec<(Scope, Found)>);
+type Stored = (Option<u64>, BTreeSet<u64>, Vec<(Scope, Found)>);
 
 #[derive(Debug, Default)]
 pub(super) struct Cache {
     stage: Stage,
     store: Option<u64>,
-    complete: SortedSet<u64>,
-    slots: SortedMap<Scope, Slot>,
+    complete: BTreeSet<u64>,
+    slots: BTreeMap<Scope, Slot>,
     /// Since the last tick: whether anything has happened, and whether the store has answered.
     has_news: bool,
     has_contact: bool,
@@ -144,7 +144,7 @@ impl Cache {
     }
 
     /// What files would get of all cached results with these prefixes.
-    pub(super) fn cached(&self, prefixes: &EncryptedPrefixes) -> SortedMap<Scope, Values> {
+    pub(super) fn cached(&self, prefixes: &EncryptedPrefixes) -> BTreeMap<Scope, Values> {
         self.slots
             .iter()
             .filter_map(|(scope, slot)| Some((scope.clone(), slot.verify(scope, prefixes)?.values)))
@@ -169,7 +169,7 @@ impl Cache {
             && groups.files().all(super::file::GeneratedFile::has_template)
         {
             let is_wanted = |scope: &Scope| lookups().any(|one| one.scopes.contains_key(scope));
-            for (scope, _) in self.slots.take_if(|scope, _| !is_wanted(scope)) {
+            for (scope, _) in self.slots.extract_if(.., |scope, _| !is_wanted(scope)) {
                 cx.emit(Effect::AskStore(KvClient::Files(scope), None));
                 self.is_unsaved = true;
             }

@@ -11,9 +11,9 @@ use crate::cx::state_file::{Outcome, StateFile};
 use crate::io::{FileContents, FileId};
 use crate::limits::REJECTED_TEMPLATES;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use villein_core::wire::native;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// First bytes of the file. A list of hashes of paths, each with its [`Verdict`], follows in postcard.
 const MAGIC: &[u8] = b"villein file-verdicts 1\n";
@@ -21,7 +21,7 @@ const MAGIC: &[u8] = b"villein file-verdicts 1\n";
 #[derive(Debug, Default)]
 pub(super) struct Verdicts {
     is_read: bool,
-    files: SortedMap<FileKey, Verdict>,
+    files: BTreeMap<FileKey, Verdict>,
     /// Whether they have changed since they were last handed to the disk.
     is_behind: bool,
 }
@@ -115,18 +115,18 @@ impl Verdicts {
 
     fn forget_removed(&mut self, cx: &mut Cx<'_>) {
         let rules = cx.settings.dynamic.files.iter();
-        let configured: SortedSet<FileKey> = rules.map(|rule| FileKey::of(&rule.plan.path)).collect();
-        self.is_behind |= !self.files.take_if(|file, _| !configured.contains(file)).is_empty();
+        let configured: BTreeSet<FileKey> = rules.map(|rule| FileKey::of(&rule.plan.path)).collect();
+        self.is_behind |= self.files.extract_if(.., |file, _| !configured.contains(file)).count() > 0;
         self.save(cx);
     }
 }
 
-fn decode(file: &[u8]) -> Option<SortedMap<FileKey, Verdict>> {
+fn decode(file: &[u8]) -> Option<BTreeMap<FileKey, Verdict>> {
     let saved: Vec<(u64, Verdict)> = postcard::from_bytes(file.strip_prefix(MAGIC)?).ok()?;
     Some(saved.into_iter().map(|(file, verdict)| (FileKey(file), verdict)).collect())
 }
 
-fn encode(files: &SortedMap<FileKey, Verdict>) -> Vec<u8> {
+fn encode(files: &BTreeMap<FileKey, Verdict>) -> Vec<u8> {
     let saved: Vec<(u64, &Verdict)> = files.iter().map(|(file, verdict)| (file.0, verdict)).collect();
     let mut file = MAGIC.to_vec();
     native::append(&saved, &mut file);
@@ -161,7 +161,7 @@ mod tests {
         fn damaged_file_is_refused_or_stable(hashes: [u64; 3], index: prop::sample::Index, byte: u8) {
             let [entry, template, values] = hashes;
             let verdict = Verdict { accepted: Some(Origin { entry, template, values }), rejected: hashes.to_vec() };
-            let files = SortedMap::from([(FileKey(entry), verdict)]);
+            let files = BTreeMap::from([(FileKey(entry), verdict)]);
             let mut file = encode(&files);
             prop_assert_eq!(decode(&file), Some(files));
 

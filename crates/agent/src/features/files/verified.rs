@@ -6,10 +6,10 @@
 use super::report::HoldReason;
 use crate::limits::UNVERIFIED_KEYS;
 use crate::model::encryption::{EncryptedPrefixes, Fault, KeyFault, has_header, is_in_scope};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::store::kv::{Entry, Found, Item, Scope};
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 
 /// The plain values of a scope, or why its files are held.
 pub(super) type Values = Result<Arc<Found>, HoldReason>;
@@ -45,7 +45,7 @@ impl Verified {
         };
         let entries = found.entries().filter(|(key, _)| is_in_scope(key, scope));
         let entries: Vec<_> = entries.map(|(key, entry)| (key, entry, decrypt(key, entry))).collect();
-        let known: SortedMap<&Text, &Entry> = earlier.into_iter().flat_map(Found::entries).collect();
+        let known: BTreeMap<&Text, &Entry> = earlier.into_iter().flat_map(Found::entries).collect();
         // If nothing verifies at the first read, the host's key is more likely wrong than all values.
         let may_skip = matches!(scope, Scope::Tree(_))
             && (earlier.is_some()

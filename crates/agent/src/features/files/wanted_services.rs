@@ -5,6 +5,8 @@
 //!
 //! Invariant: neither time nor a restart ends a loss. An instance, another template or a dismissal does.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::file::GeneratedFile;
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
@@ -16,7 +18,6 @@ use crate::render::template::Template;
 use serde::{Deserialize, Serialize};
 use villein_core::time::Instant;
 use villein_core::wire::native;
-use villein_sorted::{SortedMap, SortedSet};
 use villein_template::Names;
 
 /// First bytes of the file. A [`Saved`] follows in postcard.
@@ -38,15 +39,15 @@ pub(crate) enum Supply {
 /// What one render has looked up. The names are in lower case.
 #[derive(Debug, Default)]
 pub(super) struct ServiceLookups {
-    offered: SortedSet<String>,
-    unknown: SortedSet<String>,
+    offered: BTreeSet<String>,
+    unknown: BTreeSet<String>,
     /// Whether the template may list hosts that it does not find by the name of a service.
     has_other_entries: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct WantedServices {
-    by_path: SortedMap<String, SortedMap<String, Supply>>,
+    by_path: BTreeMap<String, BTreeMap<String, Supply>>,
     is_opened: bool,
     /// Whether the file of the previous run has been read. No render counts before that.
     is_read: bool,
@@ -57,12 +58,12 @@ impl ServiceLookups {
     /// `named` are the services in the template's text, and `reads` the names that the render has asked for.
     pub(super) fn new(
         template: &Template,
-        named: &SortedSet<String>,
+        named: &BTreeSet<String>,
         reads: &Names,
         services: &Services,
     ) -> ServiceLookups {
         // A template that iterates over all services leaves no record of single names.
-        let names: SortedSet<String> = match reads.listed() {
+        let names: BTreeSet<String> = match reads.listed() {
             Some(names) => names.map(str::to_owned).collect(),
             None => named.clone(),
         };
@@ -86,7 +87,7 @@ impl ServiceLookups {
     }
 
     /// The services of a file after this render, given those of the render before.
-    fn supplies(&self, before: &SortedMap<String, Supply>) -> SortedMap<String, Supply> {
+    fn supplies(&self, before: &BTreeMap<String, Supply>) -> BTreeMap<String, Supply> {
         let was = |name: &String| before.get(name).copied();
         let is_read = |name: &String| self.offered.contains(name) || self.unknown.contains(name);
 
@@ -97,7 +98,7 @@ impl ServiceLookups {
 
         // A name that was unknown all along is blamed only if there is no other.
         let has_new_gap = self.unknown.iter().any(|name| was(name) != Some(Supply::Unknown));
-        let mut after: SortedMap<String, Supply> =
+        let mut after: BTreeMap<String, Supply> =
             self.offered.iter().map(|name| (name.clone(), Supply::Offered)).collect();
         for name in &self.unknown {
             let is_lost = match was(name) {
@@ -113,7 +114,7 @@ impl ServiceLookups {
 }
 
 /// A render also asks for `a-b` when the template has `a_b`, to suggest that spelling.
-fn is_other_spelling(name: &str, all: &SortedSet<String>) -> bool {
+fn is_other_spelling(name: &str, all: &BTreeSet<String>) -> bool {
     name.contains('-') && all.iter().any(|other| other != name && other.replace('_', "-") == name)
 }
 
@@ -201,7 +202,7 @@ impl WantedServices {
         self.by_path.get(path)?.get(&service.to_ascii_lowercase()).copied()
     }
 
-    fn keep_only(&mut self, paths: &SortedSet<String>, cx: &mut Cx<'_>) {
+    fn keep_only(&mut self, paths: &BTreeSet<String>, cx: &mut Cx<'_>) {
         let count = self.by_path.len();
         self.by_path.retain(|path, _| paths.contains(path));
         if self.by_path.len() != count {
@@ -228,7 +229,7 @@ impl WantedServices {
     }
 }
 
-fn template_paths<'a>(files: impl Iterator<Item = &'a GeneratedFile>) -> SortedSet<String> {
+fn template_paths<'a>(files: impl Iterator<Item = &'a GeneratedFile>) -> BTreeSet<String> {
     files.filter(|file| file.is_from_template()).map(GeneratedFile::shown).collect()
 }
 
@@ -256,7 +257,7 @@ mod tests {
 
     /// The lost services after these renders. Each has its names, with `?` after the unknown ones, and `*` for other entries.
     fn lost_after(renders: &[&str]) -> String {
-        let mut supplies = SortedMap::new();
+        let mut supplies = BTreeMap::new();
         for render in renders {
             let words = || render.split_whitespace();
             let lookups = ServiceLookups {

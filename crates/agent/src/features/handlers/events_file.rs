@@ -9,6 +9,8 @@
 //! Postcard identifies variants and fields by their positions: a new kind of record goes last. Invariant:
 //! whatever the bytes are, an event is found once for each of its handlers, or not at all.
 
+use std::collections::BTreeMap;
+
 use crate::config::entry::handler::{Handler, HandlerSpec};
 use crate::features::handlers::reported::Reported;
 use crate::features::handlers::script::Job;
@@ -17,7 +19,6 @@ use crate::model::service::changes::EVENT;
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
 use villein_core::wire::native::append;
-use villein_sorted::SortedMap;
 
 /// First bytes of an events file, readable for a person who opens it.
 const MAGIC: &[u8] = b"villein events 1\n";
@@ -139,9 +140,9 @@ pub(crate) enum Script {
 /// Everything that a file says.
 #[derive(Debug, Default)]
 pub(crate) struct Kept {
-    pub(crate) handlers: SortedMap<u64, Handler>,
+    pub(crate) handlers: BTreeMap<u64, Handler>,
     /// By the number of the event and that of the handler.
-    pub(crate) events: SortedMap<(u64, u64), Pending>,
+    pub(crate) events: BTreeMap<(u64, u64), Pending>,
     /// Whether something in the file could not be read, except for a last record that was not written to its end.
     pub(crate) is_damaged: bool,
     /// Lamport time of the last event that the agent heard, if it has ended in order.
@@ -158,7 +159,7 @@ impl Kept {
             kept.is_damaged = !file.is_empty();
             return kept;
         };
-        let (mut scripts, mut has_skipped) = (SortedMap::new(), false);
+        let (mut scripts, mut has_skipped) = (BTreeMap::new(), false);
         while !rest.is_empty() {
             if let Some((record, next)) = read(mark, rest) {
                 kept.add(record, &mut scripts);
@@ -174,7 +175,7 @@ impl Kept {
         kept
     }
 
-    fn add(&mut self, record: Record<'_>, scripts: &mut SortedMap<u64, (u64, u64)>) {
+    fn add(&mut self, record: Record<'_>, scripts: &mut BTreeMap<u64, (u64, u64)>) {
         match record {
             Record::Handler { lane, filter, command } => {
                 let spec = HandlerSpec::Fields {

@@ -4,12 +4,13 @@
 //! starts, so it keeps these instances until those files have them. Invariant: if the agent is killed before that, the next
 //! one reports each of them again, or as gone.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::model::service::Health;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The names of services by host, address and port, all as in a handler's input.
 #[derive(Debug, Default)]
-pub(crate) struct Reported(SortedMap<[String; 3], SortedSet<String>>);
+pub(crate) struct Reported(BTreeMap<[String; 3], BTreeSet<String>>);
 
 impl Reported {
     pub(super) fn is_empty(&self) -> bool {

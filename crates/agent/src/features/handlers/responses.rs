@@ -7,6 +7,8 @@
 //!
 //! Invariant: the first handler of an open query has not ended.
 
+use std::collections::BTreeMap;
+
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::features::handlers::script::Asked;
@@ -16,12 +18,11 @@ use villein_core::command::{Command, CommandError, Reply};
 use villein_core::member::QueryKey;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 
 /// Queries that handlers are working on.
 #[derive(Debug, Default)]
 pub(crate) struct HandlerAnswers {
-    open: SortedMap<QueryKey, Open>,
+    open: BTreeMap<QueryKey, Open>,
     /// Bytes of output that wait for earlier handlers.
     held: usize,
 }
@@ -29,7 +30,7 @@ pub(crate) struct HandlerAnswers {
 /// A query for which handlers run.
 #[derive(Debug)]
 struct Open {
-    turns: SortedMap<usize, Turn>,
+    turns: BTreeMap<usize, Turn>,
     has_answer: bool,
     /// Why the first handler that failed did so.
     failure: Option<String>,

@@ -7,13 +7,14 @@
 //! Invariant: it never overrides a snapshot that is marked as complete, and a recovery marks the snapshot. So a file that could
 //! not be removed cannot bring back a drain that has ended.
 
+use std::collections::BTreeSet;
+
 use super::drains::Drains;
 use super::saved::{Author, SavedHealth};
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::io::{FileContents, FileId};
 use villein_core::snapshot::Owner;
-use villein_sorted::SortedSet;
 
 const HEADER: &str = "villein drains 1\n";
 
@@ -28,7 +29,7 @@ enum Phase {
     #[default]
     Closed,
     /// Requests do not wait for the disk. These are their targets, for which the file is out of date.
-    Reading(SortedSet<String>),
+    Reading(BTreeSet<String>),
     /// The snapshot on the disk may still lack the recovered drains. So the file stays until the next start, or until a request
     /// makes it out of date.
     Recovered,
@@ -41,7 +42,7 @@ impl Backup {
 
     pub(super) fn open(&mut self, cx: &mut Cx<'_>) {
         if StateFile::Drains.open(true, cx) {
-            self.phase = Phase::Reading(SortedSet::new());
+            self.phase = Phase::Reading(BTreeSet::new());
         }
     }
 

@@ -3,6 +3,8 @@
 //! Generated files can list this host too, so their preview needs that. Invariant: the instances are divided between the tag and
 //! the list by the code that announces them.
 
+use std::collections::BTreeMap;
+
 use super::Report;
 use super::announcement::fit_list;
 use super::check::Check;
@@ -15,15 +17,14 @@ use crate::model::service::{Service, State};
 use crate::model::{marker, tags};
 use villein_core::catalog::List;
 use villein_core::member::Tags;
-use villein_sorted::SortedMap;
 
 /// Whether the checks that were tried have passed. All others are taken to stay as they are.
 #[derive(Debug, Default)]
 pub(crate) struct Verdicts {
     /// By the ID of the instance.
-    pub(crate) instances: SortedMap<String, bool>,
+    pub(crate) instances: BTreeMap<String, bool>,
     /// By the name of the check.
-    pub(crate) host_checks: SortedMap<String, bool>,
+    pub(crate) host_checks: BTreeMap<String, bool>,
 }
 
 impl Report<'_> {

@@ -29,6 +29,8 @@ pub(crate) use self::report::{Blocker, Excess, ExpectedCheck, Report};
 pub(crate) use self::saved::without_drains;
 pub(crate) use self::trial::Trial;
 
+use std::collections::BTreeMap;
+
 use self::backup::Backup;
 use self::check::Check;
 use self::checks::Checks;
@@ -58,7 +60,6 @@ use villein_core::note::Level;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 /// The health feature.
 #[derive(Debug, Default)]
@@ -115,7 +116,7 @@ pub(crate) enum Input<'a> {
     /// It follows the [`Input::Discovered`] that no longer has the instances.
     Removed(&'a Removal),
     /// Stored instances have got new IDs, here by their old ones.
-    Renamed(&'a SortedMap<String, String>),
+    Renamed(&'a BTreeMap<String, String>),
     /// A client drains the host, or ends its drain.
     DrainHost(RequestId, Option<Drain>),
     /// The same for one service, or for the instance whose ID follows [`INSTANCE_MARK`].

@@ -20,9 +20,9 @@ use super::timer::{Now, Timer};
 use crate::model::drain::{Drain, DrainKind, DrainReason};
 use crate::model::service::endpoint::is_id;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use std::collections::BTreeSet;
 use std::fmt;
 use villein_core::time::Duration;
-use villein_sorted::SortedSet;
 
 /// A text that is not empty, and says nothing to any release.
 pub(super) const NOT_DRAINED: &str = "not drained";
@@ -82,7 +82,7 @@ pub(super) struct SavedDrain {
     pub(super) reason: DrainReason,
     pub(super) kind: DrainKind,
     /// The registrations with which it moves. Empty stands for the ID under which it is stored.
-    pub(super) follows: SortedSet<String>,
+    pub(super) follows: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -165,13 +165,13 @@ impl SavedDrain {
     }
 
     /// The IDs that it follows, if it is stored under `key`.
-    pub(super) fn followed(&self, key: &str) -> SortedSet<String> {
+    pub(super) fn followed(&self, key: &str) -> BTreeSet<String> {
         if self.follows.is_empty() { [key.to_owned()].into() } else { self.follows.clone() }
     }
 
     /// The inverse of [`followed`](SavedDrain::followed).
-    pub(super) fn set_followed(&mut self, key: &str, ids: SortedSet<String>) {
-        self.follows = if ids.iter().all(|id| id == key) { SortedSet::new() } else { ids };
+    pub(super) fn set_followed(&mut self, key: &str, ids: BTreeSet<String>) {
+        self.follows = if ids.iter().all(|id| id == key) { BTreeSet::new() } else { ids };
     }
 
     /// Returns the time that is left, if the drain has an end, and corrects its time of day.

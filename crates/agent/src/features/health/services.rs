@@ -3,6 +3,8 @@
 //! An instance is out of service until its checks have passed: after a boot, when it is new, and after a drain. Twins have
 //! their own checks, but count as one instance in all that is not meant for the Consul API.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::check::Check;
 use super::drains::{Drains, Expiry, applies, covers, target_of};
 use super::forecast::first_state;
@@ -20,7 +22,6 @@ use crate::model::service::endpoint::Endpoint;
 use villein_core::gotext::quote;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// All instances of this host.
 #[derive(Debug, Default)]
@@ -79,7 +80,7 @@ impl Services {
         others.retain(|rule| !rule.is_shadowed_by(files));
         let stored = self.unclaimed.take_if(|_| discovered.is_some()).unwrap_or_default();
         self.follow_renames(&others);
-        let mut before: SortedMap<String, LocalService> =
+        let mut before: BTreeMap<String, LocalService> =
             self.all.drain(..).map(|local| (local.label().to_owned(), local)).collect();
         for rule in files.iter().cloned().chain(others) {
             let mut local = match before.remove(&rule.checks[0].name) {
@@ -102,7 +103,7 @@ impl Services {
 
     /// Lets the health of a container follow `docker rename`.
     fn follow_renames(&mut self, rules: &[ServiceRule]) {
-        let running: SortedMap<_, _> = rules.iter().filter_map(|rule| Some((run_of(rule)?, rule))).collect();
+        let running: BTreeMap<_, _> = rules.iter().filter_map(|rule| Some((run_of(rule)?, rule))).collect();
         for local in &mut self.all {
             let Some(new) = run_of(&local.rule).and_then(|run| running.get(&run)) else { continue };
             if new.endpoint.id != local.rule.endpoint.id {
@@ -127,7 +128,7 @@ impl Services {
             let is_passing = is_healthy && local.worst().status() == Status::Passing;
             (is_healthy, is_passing, local.rule.twin.as_ref().map(|twin| twin.order))
         };
-        let mut speakers = SortedMap::<&str, &LocalService>::new();
+        let mut speakers = BTreeMap::<&str, &LocalService>::new();
         for local in self.all.iter().filter(|local| local.rule.twin.is_some()) {
             let speaker = speakers.entry(local.rule.instance_id()).or_insert(local);
             if rank(local) > rank(speaker) {
@@ -180,11 +181,7 @@ impl Services {
     }
 
     /// The same after a reload with these rules. `verdicts` says by ID whether the checks that were tried have passed.
-    pub(super) fn forecast(
-        &self,
-        rules: &[ServiceRule],
-        verdicts: &SortedMap<String, bool>,
-    ) -> Vec<Endpoint> {
+    pub(super) fn forecast(&self, rules: &[ServiceRule], verdicts: &BTreeMap<String, bool>) -> Vec<Endpoint> {
         let mut all = Vec::new();
         for rule in rules {
             let known = self.all.iter().find(|local| local.label() == rule.checks[0].name);
@@ -226,7 +223,7 @@ impl Services {
 
     /// Those of them that the tag carries if it has room.
     pub(super) fn for_tag(&self) -> Vec<Endpoint> {
-        let ids: SortedSet<&str> = for_tag(self.all.iter().map(|local| &local.rule))
+        let ids: BTreeSet<&str> = for_tag(self.all.iter().map(|local| &local.rule))
             .into_iter()
             .map(|rule| &*rule.endpoint.id)
             .collect();
@@ -346,7 +343,7 @@ impl Services {
 
     fn unknown(&self, target: &Text) -> String {
         let rules = self.all.iter().map(|local| &local.rule);
-        let (kind, name, known): (_, _, SortedSet<&str>) = match target.strip_prefix(&[INSTANCE_MARK as u8]) {
+        let (kind, name, known): (_, _, BTreeSet<&str>) = match target.strip_prefix(&[INSTANCE_MARK as u8]) {
             Some(id) => ("instance", id, rules.map(ServiceRule::instance_id).collect()),
             None => ("service", &**target, rules.map(|rule| &*rule.endpoint.service.name).collect()),
         };

@@ -3,13 +3,14 @@
 //! Each check has a phase of its own within its interval. Invariant: a passing check reaches its phase by running early, never late.
 //! Only first runs are delayed, and the runs of a failing check that has timed out beside others.
 
+use std::collections::BTreeSet;
+
 use super::check::Check;
 use crate::limits::{
     CHECK_CONTENDED, CHECK_FIRST_BURST, CHECK_FIRST_GAP, CHECK_FIRST_RUNS, CHECK_OVERLAP_SHARE,
     CHECK_PHASE_STEP,
 };
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// The place of a check among those of its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,7 +100,7 @@ pub(super) fn place<'a>(checks: impl Iterator<Item = &'a mut Check>, now: Instan
     let mut checks: Vec<_> = checks.filter(|check| check.may_load_a_server()).collect();
 
     if checks.len() > 1 {
-        let taken: SortedSet<Slot> = checks.iter().filter_map(|check| check.slot).collect();
+        let taken: BTreeSet<Slot> = checks.iter().filter_map(|check| check.slot).collect();
         let mut free = (0..=u32::MAX).map(Slot).filter(|slot| !taken.contains(slot));
         for check in checks.iter_mut().filter(|check| check.slot.is_none()) {
             check.slot = free.next();

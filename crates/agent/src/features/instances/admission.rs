@@ -3,6 +3,8 @@
 //! Invariants: the services of the configuration always come first. An instance that is announced keeps its place against
 //! one that is not. A rejected instance affects no other.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::config::entry::service::{ServiceRule, Source};
 use crate::cx::Cx;
 use crate::cx::request::RegisterError;
@@ -12,7 +14,6 @@ use crate::model::service::endpoint::{Endpoint, cluster_limit, host_limit};
 use crate::text::escape;
 use villein_core::catalog::{Lists, Size};
 use villein_core::note::Level;
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// An instance, or why its description is invalid.
 pub(super) type Candidate = Result<ServiceRule, Rejection>;
@@ -40,11 +41,11 @@ pub(super) struct Admission {
 struct Taken {
     size: Size,
     /// The subject that has each ID.
-    ids: SortedMap<String, String>,
+    ids: BTreeMap<String, String>,
     /// The instances by the IDs under which they are announced.
-    instances: SortedMap<String, Announced>,
+    instances: BTreeMap<String, Announced>,
     /// The ID of the instance at each address of a service.
-    places: SortedMap<(ServiceName, String), String>,
+    places: BTreeMap<(ServiceName, String), String>,
 }
 
 struct Announced {
@@ -109,8 +110,8 @@ impl Admission {
         for rule in &cx.settings.dynamic.services {
             taken.add(rule, cx);
         }
-        let known: SortedSet<String> = self.admitted.iter().map(subject).collect();
-        candidates.stable_sort_by_key(|candidate| {
+        let known: BTreeSet<String> = self.admitted.iter().map(subject).collect();
+        candidates.sort_by_cached_key(|candidate| {
             !candidate.as_ref().is_ok_and(|rule| known.contains(&subject(rule)))
         });
         let elsewhere = elsewhere(cx);
@@ -143,13 +144,13 @@ impl Admission {
                 Err(rejection) => next.rejected.push(rejection),
             }
         }
-        next.admitted.stable_sort_by(|one, other| one.endpoint.id.cmp(&other.endpoint.id));
+        next.admitted.sort_by(|one, other| one.endpoint.id.cmp(&other.endpoint.id));
         next
     }
 
     /// The room that the registration with this ID needs, together with the configuration and all that is admitted now.
     pub(super) fn demand(&self, candidates: &[Candidate], id: &str, cx: &Cx<'_>) -> Size {
-        let known: SortedSet<String> = self.admitted.iter().map(subject).collect();
+        let known: BTreeSet<String> = self.admitted.iter().map(subject).collect();
         let wanted = candidates
             .iter()
             .flatten()
@@ -166,13 +167,13 @@ impl Admission {
 
     /// Why a registration is refused: it is not admitted, or would displace an instance that was.
     pub(super) fn refusal(&self, rule: &ServiceRule, before: &Admission) -> Option<(RegisterError, String)> {
-        let harmed: SortedSet<String> = before.admitted.iter().chain([rule]).map(subject).collect();
+        let harmed: BTreeSet<String> = before.admitted.iter().chain([rule]).map(subject).collect();
         let rejection = self.rejected.iter().find(|rejection| harmed.contains(&rejection.subject))?;
         Some((rejection.error, rejection.why.clone()))
     }
 
     pub(super) fn log_changes(&self, before: &Admission, cx: &mut Cx<'_>) {
-        let places = |admission: &Admission| -> SortedSet<_> {
+        let places = |admission: &Admission| -> BTreeSet<_> {
             admission.admitted.iter().map(|rule| (subject(rule), place(&rule.endpoint, cx))).collect()
         };
         let (old, new) = (places(before), places(self));

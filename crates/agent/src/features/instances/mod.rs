@@ -17,6 +17,8 @@ mod twins;
 pub(crate) use self::admission::Rejection;
 pub(crate) use self::twins::{Cause as ReplacementCause, Replacement};
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use self::admission::{Admission, Candidate};
 use self::check::{Origin, TimedCheck};
 use self::countdown::Countdown;
@@ -39,13 +41,12 @@ use crate::model::service::retirement::Retirement;
 use crate::model::service::twin::Twin;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The instances feature.
 #[derive(Debug, Default)]
 pub(crate) struct Instances {
     phase: Phase,
-    registrations: SortedMap<String, Registration>,
+    registrations: BTreeMap<String, Registration>,
     /// The checks of the whole host that clients have registered.
     host_checks: Vec<TimedCheck>,
     /// The labels of the registrations that a reboot has dropped, until their services are registered again.
@@ -54,7 +55,7 @@ pub(crate) struct Instances {
     /// The latest is last.
     replacements: Vec<Replacement>,
     /// The IDs of the instances with a check that has failed.
-    failing: SortedSet<String>,
+    failing: BTreeSet<String>,
     docker: Docker,
     retired: Retired,
     admission: Admission,
@@ -152,13 +153,13 @@ impl<'a> Report<'a> {
     }
 
     /// The registrations whose instance has another ID, each with that ID.
-    pub(crate) fn twins(self) -> SortedMap<String, String> {
+    pub(crate) fn twins(self) -> BTreeMap<String, String> {
         let renamed = self.feature.registrations.iter().filter(|(id, one)| **id != one.twin.instance);
         renamed.map(|(id, one)| (id.clone(), one.twin.instance.clone())).collect()
     }
 
     /// The output of the last heartbeat of each TTL check, by its ID.
-    pub(crate) fn outputs(self) -> SortedMap<&'a str, &'a str> {
+    pub(crate) fn outputs(self) -> BTreeMap<&'a str, &'a str> {
         self.feature.checks().filter_map(|check| Some((&*check.spec.id, check.output.as_deref()?))).collect()
     }
 }
@@ -205,7 +206,7 @@ impl Instances {
             Input::Retire(services) => self.retire(services, cx),
             Input::CheckStates(states) => {
                 let critical = states.iter().filter(|state| state.status == Status::Critical);
-                let critical: SortedSet<&String> = critical.map(|state| &state.identity.id).collect();
+                let critical: BTreeSet<&String> = critical.map(|state| &state.identity.id).collect();
                 self.checks_mut().for_each(|check| check.is_critical = critical.contains(&check.spec.id));
                 self.note_failures(states);
             }
@@ -412,7 +413,7 @@ impl Instances {
     fn candidates(&self, cx: &Cx<'_>) -> Vec<Candidate> {
         // Of several twins, at most one has the ID of their instance.
         let renamed = self.registrations.iter().filter(|(id, one)| **id != one.twin.instance);
-        let shared: SortedSet<&String> = renamed.map(|(_, one)| &one.twin.instance).collect();
+        let shared: BTreeSet<&String> = renamed.map(|(_, one)| &one.twin.instance).collect();
         let registered =
             self.registrations.values().map(|one| Ok(one.rule(shared.contains(&one.twin.instance), cx)));
         registered.chain(self.docker.instances(cx.settings.node.addr.ip())).collect()

@@ -136,7 +136,7 @@ impl Instances {
         }
         let is_first = self.registrations.is_empty();
         let joins_twins = self.registrations.get(&id).is_none_or(|old| old.twin != new.twin);
-        let mut replaced = self.registrations.take_if(|_, old| is_replaced(old));
+        let mut replaced = self.registrations.extract_if(.., |_, old| is_replaced(old)).collect::<Vec<_>>();
         if is_first && StateFile::Instances.path(cx.settings).is_none() {
             cx.log(
                 Level::Warn,
@@ -267,7 +267,7 @@ impl Instances {
 
     /// Removes registrations of one instance, and ends their drains.
     fn remove(&mut self, ids: &[String], cx: &mut Cx<'_>) {
-        let removed = self.registrations.take_if(|id, _| ids.contains(id));
+        let removed = self.registrations.extract_if(.., |id, _| ids.contains(id)).collect::<Vec<_>>();
         self.adopt(self.admission.next(self.candidates(cx), cx), cx);
 
         for (id, _) in removed {

@@ -2,16 +2,17 @@
 //!
 //! Invariant: a declaration ends as soon as the service is found to have an instance, so it never hides a later outage.
 
+use std::collections::BTreeMap;
+
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ListPart};
 use crate::limits::{CATALOG_SEARCH, RETIRED};
 use crate::model::marker::Marker;
 use crate::model::service::retirement::Retirement;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// By the name in lower case, each with the uptime at which it began.
-pub(super) type Declarations = SortedMap<String, (Retirement, Duration)>;
+pub(super) type Declarations = BTreeMap<String, (Retirement, Duration)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Retired {

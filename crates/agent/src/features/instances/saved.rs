@@ -2,6 +2,8 @@
 //!
 //! The file is a [`File`] as JSON. Unknown keys are ignored.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::docker::{SavedContainer, SavedImages};
 use super::release_0_4::{self, Terms};
 use super::retired::Declarations;
@@ -15,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use villein_core::time::Duration;
 use villein_rpc::instances::Register;
-use villein_sorted::{SortedMap, SortedSet};
 
 const FORMAT: u32 = 1;
 
@@ -23,17 +24,17 @@ const FORMAT: u32 = 1;
 pub(super) struct Saved {
     pub(super) registrations: Vec<(Register, Vec<ConsulCheck>)>,
     /// By the ID of their registration.
-    pub(super) sent: SortedMap<String, AsSent>,
+    pub(super) sent: BTreeMap<String, AsSent>,
     /// The same for those that are not the first at their address.
-    pub(super) twins: SortedMap<String, Twin>,
+    pub(super) twins: BTreeMap<String, Twin>,
     pub(super) host_checks: Vec<ConsulCheck>,
     /// The labels of what a reboot has dropped.
     pub(super) dropped: Vec<String>,
     pub(super) retired: Declarations,
     /// The references with `@docker` that were rewritten.
-    pub(super) resolved: SortedSet<String>,
+    pub(super) resolved: BTreeSet<String>,
     /// By the ID that Docker has given them.
-    pub(super) containers: SortedMap<String, SavedContainer>,
+    pub(super) containers: BTreeMap<String, SavedContainer>,
     /// These count in later boots too.
     pub(super) images: SavedImages,
     /// Release 0.4 stores none.
@@ -48,8 +49,8 @@ pub(super) struct Saved {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Deadlines {
-    pub(super) registrations: SortedMap<String, Duration>,
-    pub(super) checks: SortedMap<String, Duration>,
+    pub(super) registrations: BTreeMap<String, Duration>,
+    pub(super) checks: BTreeMap<String, Duration>,
 }
 
 impl Deadlines {
@@ -69,12 +70,12 @@ struct File {
     format: u32,
     boot: String,
     registrations: Vec<Value>,
-    containers: SortedMap<String, SavedContainer>,
+    containers: BTreeMap<String, SavedContainer>,
     #[serde(default)]
     images: SavedImages,
     /// The checks of release 0.4, by the ID of their registration. They are only read.
     #[serde(default, skip_serializing)]
-    terms: SortedMap<String, Terms>,
+    terms: BTreeMap<String, Terms>,
     #[serde(default, skip_serializing_if = "Deadlines::is_empty")]
     deadlines: Deadlines,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -86,16 +87,16 @@ struct File {
     host_checks: Vec<ConsulCheck>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     dropped: Vec<String>,
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     retired: Declarations,
-    #[serde(default, skip_serializing_if = "SortedSet::is_empty")]
-    resolved: SortedSet<String>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    resolved: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_left: bool,
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    sent: SortedMap<String, AsSent>,
-    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
-    twins: SortedMap<String, Twin>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    sent: BTreeMap<String, AsSent>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    twins: BTreeMap<String, Twin>,
 }
 
 impl Saved {
@@ -119,7 +120,7 @@ impl Saved {
             deadlines: self.deadlines,
             has_moved_deadlines: self.has_moved_deadlines,
             has_left: self.has_left,
-            terms: SortedMap::new(),
+            terms: BTreeMap::new(),
             sent: self.sent,
             twins: self.twins,
             checked,
@@ -166,7 +167,7 @@ impl Saved {
         });
         let checked =
             file.checked.into_iter().filter_map(|(value, checks)| Some((from_json(&value).ok()?, checks)));
-        let by_id: SortedMap<_, _> = plain.chain(checked).map(|one| (id(&one.0), one)).collect();
+        let by_id: BTreeMap<_, _> = plain.chain(checked).map(|one| (id(&one.0), one)).collect();
         let saved = Saved {
             registrations: by_id.into_values().collect(),
             host_checks: file.host_checks,

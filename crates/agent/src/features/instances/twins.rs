@@ -4,6 +4,8 @@
 //! registration outside it, so an ID has one meaning. None is replaced without a record for `doctor`, unless both have come from
 //! `villein register`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Instances;
 use super::admission::{has_room, own_size, place};
 use super::registration::Registration;
@@ -15,7 +17,6 @@ use crate::model::service::endpoint::native_id;
 use crate::model::service::twin::Twin;
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// A registration that another one has removed.
 #[derive(Clone, Debug)]
@@ -58,7 +59,7 @@ impl Cause {
 
 impl Instances {
     /// Gives a new registration its instance. Returns the IDs of the others that it replaces.
-    pub(super) fn assign_instance(&self, new: &mut Registration, cx: &Cx<'_>) -> SortedMap<String, Cause> {
+    pub(super) fn assign_instance(&self, new: &mut Registration, cx: &Cx<'_>) -> BTreeMap<String, Cause> {
         let id = new.endpoint().id.clone();
         let is_at_same_place = |old: &&Registration| have_same_place(old, new, cx);
         let previous = self.registrations.get(&id).filter(is_at_same_place);
@@ -105,7 +106,7 @@ impl Instances {
         self.separate_moved_twins(cx);
 
         let elsewhere = self.registrations.iter().filter(|(id, one)| one.twin.instance != **id);
-        let new_ids: SortedMap<_, _> = elsewhere
+        let new_ids: BTreeMap<_, _> = elsewhere
             .filter_map(|(id, _)| Some((id.clone(), self.oldest_twin(id)?.endpoint().id.clone())))
             .collect();
         if !new_ids.is_empty() {
@@ -119,7 +120,7 @@ impl Instances {
         twins.min_by_key(|one| one.twin.order)
     }
 
-    pub(super) fn rename_instances(&mut self, new_ids: &SortedMap<String, String>) {
+    pub(super) fn rename_instances(&mut self, new_ids: &BTreeMap<String, String>) {
         for one in self.registrations.values_mut() {
             if let Some(new) = new_ids.get(&one.twin.instance) {
                 one.twin.instance.clone_from(new);
@@ -175,9 +176,9 @@ impl Instances {
         let mut twins: Vec<_> =
             self.registrations.values().filter(|one| one.twin.instance == new.twin.instance).collect();
         twins.retain(|one| one.endpoint().id != id);
-        twins.stable_sort_by_key(|one| one.twin.order);
+        twins.sort_by_key(|one| one.twin.order);
 
-        let mut later_tags = SortedSet::from([new.client_tags()]);
+        let mut later_tags = BTreeSet::from([new.client_tags()]);
         let (mut repeated, mut failing, mut in_use) = (Vec::new(), Vec::new(), Vec::new());
         for one in twins.into_iter().rev() {
             let id = one.endpoint().id.clone();
@@ -200,7 +201,7 @@ impl Instances {
 
     /// Separates twins that have come apart, as they do if the host has changed its address and only one of them named it.
     fn separate_moved_twins(&mut self, cx: &Cx<'_>) {
-        let mut places = SortedMap::new();
+        let mut places = BTreeMap::new();
         let mut moved = Vec::new();
         for (id, one) in &self.registrations {
             let own = place(one.endpoint(), cx);

@@ -2,10 +2,11 @@
 //!
 //! Invariant: what is admitted here fits into the link's tables, so one account is never refused because of another class.
 
+use std::collections::BTreeMap;
+
 use crate::limits::{ACCOUNT_REQUEST_BYTES, ACCOUNT_REQUESTS, ACCOUNT_WATCHES};
 use crate::model::account::{Account, Ledger};
 use villein_core::store::kv::{Limit, Request, Scope};
-use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Allowances {
@@ -13,7 +14,7 @@ pub(super) struct Allowances {
     bytes: Ledger,
     watches: Ledger,
     /// The number of reads that share each watch.
-    watchers: SortedMap<(Account, Scope), usize>,
+    watchers: BTreeMap<(Account, Scope), usize>,
 }
 
 /// What one request uses.

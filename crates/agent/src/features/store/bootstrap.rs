@@ -10,12 +10,12 @@ use crate::cx::effect::{Effect, JoinPurpose};
 use crate::limits::{BOOTSTRAP_PATIENCE, BOOTSTRAP_PAUSE};
 use crate::text::escape;
 use crate::text::time::span;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_core::note::Level;
 use villein_core::store::{Command, Host};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// Exists until this host knows of a store.
 #[derive(Debug)]
@@ -108,7 +108,7 @@ fn quiet_time(cx: &Cx<'_>) -> Duration {
 }
 
 /// The obstacle on a host that is no founder, after all founders have had their turn. It cannot see their settings.
-fn overdue(founders: &SortedSet<Text>, cx: &Cx<'_>) -> String {
+fn overdue(founders: &BTreeSet<Text>, cx: &Cx<'_>) -> String {
     let names: Vec<Text> = founders.iter().cloned().collect();
     format!(
         "this host cannot create it, because retry_join lacks its own address {}, and the hosts in that list ({}) have not. \
@@ -129,7 +129,7 @@ fn founders(
     seeds: &[(Text, Vec<SocketAddr>)],
     hosts: &[Host],
     cx: &Cx<'_>,
-) -> Result<SortedSet<Text>, String> {
+) -> Result<BTreeSet<Text>, String> {
     if cx.node.keyring().is_none() {
         return Err("bootstrap_expect needs an encrypt_key from 'villein keygen' on all hosts".to_owned());
     }
@@ -137,7 +137,7 @@ fn founders(
         [] if expected > 1 => {
             return Err("bootstrap_expect needs the same retry_join on all hosts".to_owned());
         }
-        [] => SortedSet::from([cx.node.name().into()]),
+        [] => BTreeSet::from([cx.node.name().into()]),
         _ => hosts_at(seeds, hosts, cx.settings.advertised()).map_err(|missing| {
             format!(
                 "waiting for a member at each join address, and there is none at {}",
@@ -157,8 +157,8 @@ fn hosts_at(
     seeds: &[(Text, Vec<SocketAddr>)],
     hosts: &[Host],
     own: SocketAddr,
-) -> Result<SortedSet<Text>, Vec<Text>> {
-    let (mut found, mut missing) = (SortedSet::new(), Vec::new());
+) -> Result<BTreeSet<Text>, Vec<Text>> {
+    let (mut found, mut missing) = (BTreeSet::new(), Vec::new());
     for (text, addresses) in seeds {
         // A name may have both kinds of addresses for one host, which advertises only one.
         let has_own_family = addresses.iter().any(|addr| addr.is_ipv4() == own.is_ipv4());
@@ -194,7 +194,7 @@ mod tests {
         let at = |ips: &[&str]| {
             hosts_at(&[("seeds".into(), ips.iter().copied().map(addr).collect())], &hosts, hosts[0].addr)
         };
-        assert_eq!(at(&["127.0.1.1", "10.0.0.2", "fd00::2"]), Ok(SortedSet::from(["a".into(), "b".into()])));
+        assert_eq!(at(&["127.0.1.1", "10.0.0.2", "fd00::2"]), Ok(BTreeSet::from(["a".into(), "b".into()])));
         assert_eq!(at(&["10.0.0.2", "10.0.0.3"]), Err(vec!["10.0.0.3:7946".into()]));
         assert_eq!(at(&["fd00::2"]), Err(vec!["[fd00::2]:7946".into()]));
         assert_eq!(at(&[]), Err(vec!["seeds (which does not resolve)".into()]));

@@ -12,7 +12,7 @@ use crate::limits::{
     STORE_SLOW_CALLS, STORE_WINDOW,
 };
 use crate::model::peer::PeerMessage;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::io::StreamId;
@@ -21,22 +21,21 @@ use villein_core::member::CallNews;
 use villein_core::store::Envelope;
 use villein_core::store::kv::PageId;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Channels {
-    open: SortedMap<SocketAddr, Channel>,
+    open: BTreeMap<SocketAddr, Channel>,
     /// The messages for hosts that wait for a call, and their bytes.
-    waiting: SortedMap<SocketAddr, Mailbox>,
+    waiting: BTreeMap<SocketAddr, Mailbox>,
     waiting_bytes: usize,
     /// Those hosts in their order. The ones that have not accepted their last call have a line of their own.
     line: VecDeque<SocketAddr>,
     slow_line: VecDeque<SocketAddr>,
-    unreachable: SortedSet<SocketAddr>,
+    unreachable: BTreeSet<SocketAddr>,
     /// When expired answers are next removed from a full queue.
     expire_at: Instant,
     /// The calls of others, each with the bytes that are not acknowledged yet.
-    accepted: SortedMap<StreamId, usize>,
+    accepted: BTreeMap<StreamId, usize>,
     ack_at: Option<Instant>,
 }
 

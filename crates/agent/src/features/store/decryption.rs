@@ -8,19 +8,18 @@ use crate::cx::request::KvAsk;
 use crate::limits::{UNVERIFIED_KEYS, UNVERIFIED_RECHECK};
 use crate::model::account::Account;
 use crate::model::encryption::{Decrypted, Decrypting, EncryptedPrefixes, Expected, Fault, KeyFault};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use villein_core::store::kv::{Found, Op, Query, Read, Request, Scope, Verb};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Decryption {
     last: Option<Shared>,
     /// The long results, which take turns.
     jobs: VecDeque<Job>,
-    pub(super) unverified: SortedMap<Text, Fault>,
+    pub(super) unverified: BTreeMap<Text, Fault>,
     recheck_at: Option<Instant>,
     /// The keys of the recheck that is under way. It is empty while a whole prefix is read.
     rechecking: Vec<Text>,

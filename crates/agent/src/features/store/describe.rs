@@ -13,11 +13,10 @@ use villein_core::store::{
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::voters::{VoterInfo, Voters};
-use villein_sorted::StableSort;
 
 pub(super) fn names(names: &[Text]) -> String {
     let mut names = names.to_vec();
-    names.stable_sort();
+    names.sort();
     escape::line(listed(&names).as_bytes()).into_owned()
 }
 
@@ -89,7 +88,7 @@ pub(super) fn voters(list: Option<&VoterList>, outcome: &Outcome, cx: &Cx<'_>) -
     };
     let seats = list.seats.iter().filter(|seat| seat.role != Role::Survivor);
     let mut voters: Vec<VoterInfo> = seats.map(|seat| of_seat(seat, list, outcome, cx)).collect();
-    voters.stable_sort_by(|one, other| one.node.cmp(&other.node));
+    voters.sort_by(|one, other| one.node.cmp(&other.node));
     let progress = if let Outcome::Answered(progress) = outcome { Some(progress) } else { None };
     let observation = progress.and_then(|progress| progress.details.observation.as_deref());
     let works = |seat: &Seat| why_down(seat, outcome, cx).is_none();

@@ -2,6 +2,8 @@
 //!
 //! Invariant: after each update, the replica has what a whole list would give it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Store;
 use crate::cx::Cx;
 use crate::limits::STORE_HOSTS_PAUSE;
@@ -12,16 +14,15 @@ use villein_core::member::{Member, Status};
 use villein_core::store::{self, Host, HostChange, Link};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The members as the leading replica has them.
 #[derive(Debug)]
 pub(super) struct SentHosts {
-    hosts: SortedMap<Text, Host>,
+    hosts: BTreeMap<Text, Host>,
     /// The voters at the last update. A voter is listed even if it has left.
     voters: Vec<Text>,
     /// The members that have changed since then.
-    changed: SortedSet<Text>,
+    changed: BTreeSet<Text>,
     /// The earliest time for an update.
     next_at: Instant,
 }
@@ -32,7 +33,7 @@ impl SentHosts {
     }
 
     /// What differs for the replica. Most changes of tags do not concern it.
-    fn take_changes(&mut self, maintenance: &mut SortedSet<Text>, cx: &Cx<'_>) -> Vec<HostChange> {
+    fn take_changes(&mut self, maintenance: &mut BTreeSet<Text>, cx: &Cx<'_>) -> Vec<HostChange> {
         let mut names = std::mem::take(&mut self.changed);
         names.extend(std::mem::replace(&mut self.voters, cx.voters.all().cloned().collect()));
         names.extend(self.voters.iter().cloned());
@@ -90,7 +91,7 @@ impl Store {
         self.hosts = Some(SentHosts {
             hosts: hosts.iter().map(|host| (host.name.clone(), host.clone())).collect(),
             voters: cx.voters.all().cloned().collect(),
-            changed: SortedSet::new(),
+            changed: BTreeSet::new(),
             next_at: next_update(cx),
         });
 

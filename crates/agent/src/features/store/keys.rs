@@ -11,21 +11,21 @@ use crate::cx::effect::Effect;
 use crate::cx::request::{KvAnswer, KvAsk, KvClient, RequestId};
 use crate::io::Conn;
 use crate::model::encryption::{Decrypted, Expected, KeyFault};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::store::Input;
 use villein_core::store::kv::{Block, Change, Error, Found, Limit, Outcome, Query, Read, Request, Usage};
 use villein_core::time::{Instant, earliest};
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Clients {
     last: u64,
-    numbers: SortedMap<KvClient, u64>,
-    pending: SortedMap<u64, Pending>,
+    numbers: BTreeMap<KvClient, u64>,
+    pending: BTreeMap<u64, Pending>,
     /// The reads that wait for a store to exist, by their ends.
-    deferred: SortedMap<(Instant, u64), Read>,
+    deferred: BTreeMap<(Instant, u64), Read>,
     /// The ends of the blocking reads that never reach the store.
-    hidden: SortedSet<(Instant, u64)>,
+    hidden: BTreeSet<(Instant, u64)>,
     allowances: Allowances,
     reserve: Reserve,
     pub(super) decryption: Decryption,

@@ -4,11 +4,10 @@
 //! ends with its cause.
 
 use crate::limits::STORE_ANSWER_WANTED;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use villein_core::store::kv::PageId;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 #[derive(Debug)]
 pub(super) struct Letter {
@@ -25,7 +24,7 @@ pub(super) struct Mailbox {
     letters: VecDeque<Letter>,
     bytes: usize,
     /// The pages of those letters, and of the ones that were taken but have not arrived.
-    pages: SortedMap<PageId, Page>,
+    pages: BTreeMap<PageId, Page>,
 }
 
 #[derive(Debug)]

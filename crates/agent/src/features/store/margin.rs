@@ -3,6 +3,8 @@
 //! The store's leader knows best. Without its answer, and under a static list, the member list has to tell. Only the
 //! replicas' own reports tell whether this host has the last copy of the store.
 
+use std::collections::BTreeMap;
+
 use super::requests::Waiter;
 use super::{Report, Store, describe, hosts};
 use crate::cx::Cx;
@@ -14,13 +16,12 @@ use villein_core::store::{Command, Host, Intent, Link, Margin, Outcome, Progress
 use villein_core::text::Text;
 use villein_rpc::Reply;
 use villein_rpc::voters::{self, MarginFor, intent};
-use villein_sorted::SortedMap;
 
 /// The clients that wait for the leader's answer, and for the survey of copies that runs beside it.
 #[derive(Debug, Default)]
 pub(super) struct Margins {
     last: u64,
-    questions: SortedMap<u64, Question>,
+    questions: BTreeMap<u64, Question>,
 }
 
 #[derive(Debug)]

@@ -49,6 +49,7 @@ use crate::model::encryption::Fault as ValueFault;
 use crate::model::shutdown::{Departure, Ending};
 use crate::model::voters::Voters;
 use crate::text::escape;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::io::StreamId;
@@ -62,7 +63,6 @@ use villein_core::store::{
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_rpc::voters::{ChangeVoters, MarginFor};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Inputs of [`Store`].
 pub(crate) enum Input<'a> {
@@ -129,7 +129,7 @@ pub(crate) struct Store {
     /// Set while the replica leads.
     hosts: Option<SentHosts>,
     /// The members in maintenance, as the replica knows them.
-    maintenance: SortedSet<Text>,
+    maintenance: BTreeSet<Text>,
     /// When a leading replica is asked again to remove the seat of an expelled host.
     unseat_at: Option<Instant>,
     has_log: bool,
@@ -172,7 +172,7 @@ pub(crate) struct Report<'a> {
     /// Whether its replica leads, and needs each change of a member.
     pub(crate) follows_members: bool,
     /// The encrypted values that clients have read, and that still do not verify.
-    pub(crate) unverified: &'a SortedMap<Text, ValueFault>,
+    pub(crate) unverified: &'a BTreeMap<Text, ValueFault>,
     reach: &'a Reach,
 }
 
@@ -209,7 +209,7 @@ impl Store {
             reach: Reach::default(),
             kept_logs: KeptLogs::default(),
             hosts: None,
-            maintenance: SortedSet::new(),
+            maintenance: BTreeSet::new(),
             unseat_at: None,
             has_log: false,
             search: None,

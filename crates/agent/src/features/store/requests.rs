@@ -1,5 +1,7 @@
 //! The requests of `villein init` and `villein voters`. It checks what the member list can tell, and the link does the rest.
 
+use std::collections::BTreeMap;
+
 use super::bootstrap::Bootstrap;
 use super::hosts::possible_holders;
 use super::margin::Margins;
@@ -16,13 +18,12 @@ use villein_core::store::{self, Command, Link, Outcome, Refusal, Request};
 use villein_core::text::Text;
 use villein_rpc::Reply;
 use villein_rpc::voters::{ChangeVoters, VotersChanged};
-use villein_sorted::{SortedMap, StableSort};
 
 /// Who waits for each command of the link.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     last: u64,
-    waiting: SortedMap<u64, Waiter>,
+    waiting: BTreeMap<u64, Waiter>,
     pub(super) margins: Margins,
 }
 
@@ -107,7 +108,7 @@ impl Store {
         ChangeVoters { action, mut names, is_confirmed, source }: ChangeVoters,
         cx: &mut Cx<'_>,
     ) {
-        names.stable_sort();
+        names.sort();
         let has_unowned_log = self.link.as_ref().is_some_and(|link| link.unowned_log().is_some());
         let command = self.admit(STORE_REQUESTS).and_then(|()| match &*action {
             // The link answers these without asking any member.

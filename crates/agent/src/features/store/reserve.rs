@@ -6,14 +6,13 @@
 use crate::limits::{TOKEN_CAPACITY, TOKEN_WINDOW};
 use crate::model::account::Account;
 use crate::model::kv::stores_value;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use villein_core::store::kv::{Change, Entry, Found, Op, Query, Read, Request, Usage, Verb, limits};
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 /// The writes of each token that may add to the store.
 #[derive(Debug, Default)]
-pub(super) struct Reserve(SortedMap<Account, Lane>);
+pub(super) struct Reserve(BTreeMap<Account, Lane>);
 
 #[derive(Debug, Default)]
 struct Lane {

@@ -9,6 +9,7 @@ use crate::cx::broadcast::Broadcast;
 use crate::cx::effect::ReplyTo;
 use crate::limits::{LEASE_WAYS, STORE_PARTS_PACE, STORE_QUEUE};
 use crate::model::presence::Presence;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::member::Versions;
@@ -17,7 +18,6 @@ use villein_core::store::kv::limits::DATAGRAM;
 use villein_core::store::kv::{Asks, PageId};
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
-use villein_sorted::SortedMap;
 
 /// First bytes of a datagram about the store.
 pub(crate) const STORE_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 2];
@@ -25,7 +25,7 @@ pub(crate) const STORE_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 2];
 #[derive(Debug, Default)]
 pub(super) struct Transport {
     /// Where the last datagram of each agent came from.
-    senders: SortedMap<Text, SocketAddr>,
+    senders: BTreeMap<Text, SocketAddr>,
     broadcast: Broadcast,
     pub(super) channels: Channels,
     /// The answers in parts that wait for their turn.

@@ -3,9 +3,9 @@
 //! An error is a sentence without its subject, such as "has an unknown keyword". Invariant: a value's text parses to that value.
 
 use super::{Address, MAIN_TABLE, Prefix, Route, RouteKey, default_metric};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
-use villein_sorted::SortedMap;
 
 /// `IFNAMSIZ` without the terminator.
 const INTERFACE_NAME: usize = 15;
@@ -101,7 +101,7 @@ impl FromStr for Route {
 }
 
 /// Values by keyword. That of a flag is empty.
-type Words<'a> = SortedMap<&'a str, &'a str>;
+type Words<'a> = BTreeMap<&'a str, &'a str>;
 
 struct Syntax {
     /// The required option, whose keyword may be left out.

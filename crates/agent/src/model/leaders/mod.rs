@@ -6,6 +6,8 @@ mod table;
 
 pub(crate) use self::table::Table;
 
+use std::collections::BTreeMap;
+
 use crate::limits::{DUTY_NAME_RESERVED, DUTY_OUTAGE, TERM_REASON};
 use crate::text::time::span;
 use serde::{Deserialize, Serialize};
@@ -15,7 +17,6 @@ use villein_core::limits::{LEASE_NAME, LEASE_PLACES, NAME};
 use villein_core::member::{Member, PeerKind, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::{SortedMap, StableSort};
 
 /// Begins the phrase of a leader that has given way to another. [`Reason`] has no variant for that, and agents of release 0.6
 /// could not decode a new one, so these words are part of the protocol.
@@ -84,7 +85,7 @@ pub(crate) struct Leaders {
     /// Duty and host of each open term, sorted.
     open: Vec<(Text, Text)>,
     /// When each duty last had a leader, in seconds since 1970; the maximum if it has one.
-    last_led: SortedMap<Text, i64>,
+    last_led: BTreeMap<Text, i64>,
     /// [`Table::revision`] of which they were made.
     revision: u64,
     changes: u64,
@@ -214,10 +215,10 @@ impl Leaders {
 
     fn rebuild(&mut self, table: &Table) -> bool {
         let mut open: Vec<_> = table.open().map(|term| (term.id.duty.clone(), term.node.clone())).collect();
-        open.stable_sort();
+        open.sort();
         open.dedup();
         let has_changed = open != self.open;
-        let mut last_led = SortedMap::<Text, i64>::new();
+        let mut last_led = BTreeMap::<Text, i64>::new();
         for term in table.slots().filter_map(<[Term]>::last) {
             let until = last_led.entry(term.id.duty.clone()).or_insert(i64::MIN);
             *until = term.end.as_ref().map_or(i64::MAX, |end| end.at).max(*until);

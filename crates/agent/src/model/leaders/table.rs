@@ -5,8 +5,8 @@
 use super::{Move, Term, TermId};
 use crate::limits::{DUTY_FLAPPING, TERMS, TERMS_PER_SLOT};
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, StableSort};
 
 /// First bytes of the state file. The terms follow in postcard, and then perhaps a heartbeat, which 0.6 ignores.
 const MAGIC: &[u8] = b"villein leaders 1\n";
@@ -58,11 +58,11 @@ impl Table {
         let mut all: Vec<(usize, Term)> = successors.into_iter().zip(self.terms.drain(..)).collect();
         all.retain(|(successors, _)| *successors < TERMS_PER_SLOT);
         if all.len() > TERMS {
-            all.stable_sort_by_key(|(successors, term)| {
+            all.sort_by_cached_key(|(successors, term)| {
                 (*successors, term.end.is_some(), Reverse(term.id.rank))
             });
             all.truncate(TERMS);
-            all.stable_sort_by(|(_, one), (_, other)| one.id.cmp(&other.id));
+            all.sort_by(|(_, one), (_, other)| one.id.cmp(&other.id));
         }
         self.terms.extend(all.into_iter().map(|(_, term)| term));
     }
@@ -107,9 +107,9 @@ impl Table {
 
     /// The duties that flap, each with its recent unplanned moves, oldest first. Slots count separately, because one outage
     /// can move all of them.
-    pub(crate) fn flapping(&self, unix_seconds: i64) -> SortedMap<&Text, Vec<Move<'_>>> {
+    pub(crate) fn flapping(&self, unix_seconds: i64) -> BTreeMap<&Text, Vec<Move<'_>>> {
         let (count, window) = DUTY_FLAPPING;
-        let mut recent = SortedMap::<_, Vec<Move<'_>>>::new();
+        let mut recent = BTreeMap::<_, Vec<Move<'_>>>::new();
         for one in self.moves().filter(|one| one.counts_as_failure()) {
             if one.to.began.abs_diff(unix_seconds) < window.as_secs() {
                 recent.entry((&one.to.id.duty, one.to.id.slot)).or_default().push(one);

@@ -1,16 +1,17 @@
 //! Which problems only follow from another one. People see those folded under their cause, and programs get every entry.
 
+use std::collections::BTreeMap;
+
 use super::row::Cause;
 use super::{Code, Problem, Severity};
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 
 /// For each problem with its hosts, the index of its cause. A cause has none itself.
 pub(crate) fn of<'a>(problems: impl Iterator<Item = (&'a [Text], &'a Problem)>) -> Vec<Option<usize>> {
     let all: Vec<(&[Text], &Problem)> = problems.collect();
 
     // The first critical problem with each code, and the first fault with each code on each host.
-    let mut index = SortedMap::<(Code, Option<&Text>), usize>::new();
+    let mut index = BTreeMap::<(Code, Option<&Text>), usize>::new();
     for (at, (hosts, problem)) in all.iter().enumerate().filter(|(_, (_, problem))| problem.is_fault()) {
         if problem.severity == Severity::Critical {
             index.entry((problem.code, None)).or_insert(at);

@@ -23,6 +23,8 @@ pub use self::page::reference;
 pub(crate) use self::released::{Coding, ReleasedProblem};
 pub(crate) use self::table::Code;
 
+use std::collections::BTreeMap;
+
 use self::row::{Cause, Row, Subject};
 use crate::limits::{PROBLEM_NAMES, PROBLEM_TEXT};
 use crate::model::alerts::AlertId;
@@ -31,7 +33,6 @@ use crate::text::time::span;
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, StableSort};
 
 /// Coarse groups of codes, which programs read in JSON and in the labels of metrics.
 pub(crate) mod kind {
@@ -324,7 +325,7 @@ impl Age {
 
 /// Groups equal problems of several hosts, the most severe first. Each group has the age of its oldest problem.
 pub(crate) fn folded(problems: Vec<Placed>) -> Vec<(Vec<Text>, Problem)> {
-    let mut groups = SortedMap::new();
+    let mut groups = BTreeMap::new();
     for (host, problem) in problems {
         // Each failed host has an entry of its own.
         let failed_host = (problem.code == Code::HostFailed).then(|| host.clone());
@@ -337,10 +338,10 @@ pub(crate) fn folded(problems: Vec<Placed>) -> Vec<(Vec<Text>, Problem)> {
 
     let mut all = Vec::new();
     for ((problem, _), (mut hosts, age)) in groups {
-        hosts.stable_sort();
+        hosts.sort();
         all.push((hosts, problem.aged(age)));
     }
-    all.stable_sort_by_key(|(_, problem)| {
+    all.sort_by_cached_key(|(_, problem)| {
         (problem.severity, problem.code != Code::HostFailed, problem.kind().to_owned(), problem.subject())
     });
     all

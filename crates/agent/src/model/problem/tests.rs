@@ -1,9 +1,10 @@
+use std::collections::BTreeSet;
+
 use super::row::{Cause, Subject};
 use super::*;
 use crate::model::outages::Outages;
 use crate::model::peer::{HostReport, PeerMessage};
 use proptest::prelude::*;
-use villein_sorted::SortedSet;
 
 /// A problem for each code of `status`, and each of its severities.
 pub(crate) fn examples() -> Vec<Problem> {
@@ -87,7 +88,7 @@ fn reworded_report_has_the_words_that_release_0_6_compares() {
 
 #[test]
 fn table_is_consistent() {
-    let codes: SortedSet<&str> = Code::all().map(|code| code.row().code).collect();
+    let codes: BTreeSet<&str> = Code::all().map(|code| code.row().code).collect();
     assert_eq!(codes.len(), Code::all().count());
 
     for code in Code::all() {

@@ -7,7 +7,6 @@ use super::{Health, Instance, Provider, SERVICES};
 use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::text::Text;
-use villein_sorted::StableSort;
 
 /// Name of the event.
 pub(crate) const EVENT: &str = "service-change";
@@ -102,7 +101,7 @@ impl<'a> Change<'a> {
 
 fn sorted<'a>(instances: impl Iterator<Item = Instance<'a>>) -> Vec<Instance<'a>> {
     let mut all: Vec<_> = instances.collect();
-    all.stable_sort_by_key(|one| key(*one));
+    all.sort_by_cached_key(|one| key(*one));
     all
 }
 

@@ -1,8 +1,9 @@
 //! A check that a client has registered through the Consul API. The state file has it as JSON, so fields keep their names.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use villein_core::time::Duration;
-use villein_sorted::SortedMap;
 
 /// Tag of an instance with the ID that its client has chosen, if an instance cannot have that.
 pub(crate) const ID_TAG: &str = "consul.id";
@@ -51,7 +52,7 @@ pub(crate) struct ProbeSpec {
     pub(crate) timeout: Duration,
     pub(crate) failures: u32,
     pub(crate) successes: u32,
-    pub(crate) headers: SortedMap<String, String>,
+    pub(crate) headers: BTreeMap<String, String>,
     pub(crate) is_head: bool,
     pub(crate) follows_redirects: bool,
     /// Whether a TCP check completes a TLS handshake.

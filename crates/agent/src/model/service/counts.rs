@@ -2,12 +2,13 @@
 //!
 //! Invariant: a service has an entry exactly while it has a routable instance.
 
+use std::collections::BTreeMap;
+
 use super::{Health, Instance, Provider, ServiceName};
-use villein_sorted::SortedMap;
 
 /// The counts of all services, by their names in lower case.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Counts(SortedMap<String, ServiceCount>);
+pub(crate) struct Counts(BTreeMap<String, ServiceCount>);
 
 /// The instances of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -114,7 +115,7 @@ mod tests {
                 host.health = [Health::Healthy, Health::Failed, Health::Gone][health];
                 services.replace(&name.into(), Some(&Arc::new(host)));
 
-                let mut expected = SortedMap::<_, [usize; 6]>::new();
+                let mut expected = BTreeMap::<_, [usize; 6]>::new();
                 for one in services.all() {
                     one.service().entry(&mut expected)[one.health as usize] += 1;
                 }

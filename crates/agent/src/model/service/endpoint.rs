@@ -12,7 +12,6 @@ use std::net::IpAddr;
 use villein_core::catalog::{self, Definition, Lists, Size};
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_sorted::StableSort;
 
 /// Tag of a healthy instance whose check has reported a warning.
 pub(crate) const WARNING_TAG: &str = "consul.warning";
@@ -202,7 +201,7 @@ impl From<Service> for Endpoint {
 pub fn best(mut endpoints: Vec<Endpoint>) -> Vec<Service> {
     let rank =
         |state| [State::Well, State::Unknown, State::Ill].iter().position(|one| *one == state).unwrap_or(3);
-    endpoints.stable_sort_by_key(|one| (ServiceName(one.service.name.clone()), rank(one.service.state)));
+    endpoints.sort_by_cached_key(|one| (ServiceName(one.service.name.clone()), rank(one.service.state)));
     endpoints.dedup_by(|one, other| ServiceName(&one.service.name).is(&other.service.name));
     endpoints.into_iter().map(|one| one.service).collect()
 }

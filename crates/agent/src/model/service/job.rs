@@ -3,8 +3,9 @@
 //! A job is watched by a service without a port that has the tag `job` among its own. All its instances test the same fact, so one
 //! that passes proves that the job has run.
 
+use std::collections::BTreeMap;
+
 use super::{Health, Instance, ServiceName, Services};
-use villein_sorted::SortedMap;
 
 pub(super) const TAG: &[u8] = b"job";
 
@@ -34,7 +35,7 @@ impl<'a> Job<'a> {
         let hosts = services.providers().filter(|host| host.has_job_tag);
         let tagged = hosts.flat_map(|host| host.instances_where(|entry| entry.definition.has_tag(TAG)));
 
-        let mut jobs = SortedMap::<_, Vec<Instance<'a>>>::new();
+        let mut jobs = BTreeMap::<_, Vec<Instance<'a>>>::new();
         for instance in tagged.filter(|one| one.watches_job()) {
             instance.service().entry(&mut jobs).push(instance);
         }

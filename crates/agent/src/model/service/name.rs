@@ -3,8 +3,8 @@
 //! DNS cannot tell `web` from `Web`, so no other consumer does.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::fmt;
-use villein_sorted::SortedMap;
 
 /// A name that keeps its spelling, and ignores case when it is compared. It wraps any owned or borrowed text.
 #[derive(Clone, Copy, Debug)]
@@ -18,7 +18,7 @@ impl<S: AsRef<[u8]>> ServiceName<S> {
 
     /// Its value in a map by service. Of several spellings the key becomes the one that is nearest to lower case, so that
     /// all hosts show the same.
-    pub fn entry<V: Default>(self, map: &mut SortedMap<Self, V>) -> &mut V {
+    pub fn entry<V: Default>(self, map: &mut BTreeMap<Self, V>) -> &mut V {
         let is_better = map.get_key_value(&self).is_some_and(|(key, _)| self.0.as_ref() > key.0.as_ref());
         let moved = if is_better { map.remove(&self) } else { None };
         map.entry(self).or_insert_with(|| moved.unwrap_or_default())
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn service_names_in_any_order_group_under_one_spelling() {
         for names in [["Web", "API", "web", "WEB"], ["web", "WEB", "API", "Web"]] {
-            let mut counts = SortedMap::<_, usize>::new();
+            let mut counts = BTreeMap::<_, usize>::new();
             for name in names {
                 *ServiceName(name).entry(&mut counts) += 1;
             }

@@ -1,10 +1,11 @@
 //! Why a service has no instance on purpose. A host says so with a [marker](crate::model::marker) in its list.
 
+use std::collections::BTreeMap;
+
 use super::ServiceName;
 use crate::model::marker::Marker;
 use serde::{Deserialize, Serialize};
 use villein_core::catalog::{List, Lists};
-use villein_sorted::SortedMap;
 
 /// Why nobody need miss a service. The value is the state of its marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -22,13 +23,13 @@ impl Retirement {
     }
 
     /// The services that some host has declared as removed on purpose.
-    pub(crate) fn all_in(lists: &Lists) -> SortedMap<ServiceName, Retirement> {
+    pub(crate) fn all_in(lists: &Lists) -> BTreeMap<ServiceName, Retirement> {
         Retirement::among(lists.iter().map(|(_, list)| &**list))
     }
 
     /// The same for some lists.
-    pub(crate) fn among<'a>(lists: impl Iterator<Item = &'a List>) -> SortedMap<ServiceName, Retirement> {
-        let mut all = SortedMap::new();
+    pub(crate) fn among<'a>(lists: impl Iterator<Item = &'a List>) -> BTreeMap<ServiceName, Retirement> {
+        let mut all = BTreeMap::new();
         for marker in lists.flat_map(Marker::all_in) {
             if let Marker::Retired { service, why } = marker {
                 all.entry(ServiceName(service)).and_modify(|known| *known = why.max(*known)).or_insert(why);

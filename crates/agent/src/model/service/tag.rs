@@ -3,6 +3,8 @@
 //! Each service has a state sign, a name, a port, and the names and values of its tags. Bytes that are special here or in a
 //! tag list are percent-encoded (`%3A`). Invariant: the length does not depend on the states.
 
+use std::collections::BTreeSet;
+
 use super::ServiceName;
 use crate::limits::INSTANCE_ID;
 use crate::model::domain::is_label;
@@ -10,7 +12,6 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encod
 use serde::{Deserialize, Serialize};
 use villein_core::member::Tags;
 use villein_core::text::Text;
-use villein_sorted::SortedSet;
 
 /// Name of the tag.
 pub const SERVICES: &str = "villein_services";
@@ -94,7 +95,7 @@ pub fn write(services: &[Service]) -> String {
 
 /// Reads the value of the tag. Any member can set it, so an entry that is damaged or repeats a name is left out.
 pub fn read(tag: &[u8]) -> Vec<Service> {
-    let mut names = SortedSet::new();
+    let mut names = BTreeSet::new();
     let all = tag.split(|byte| *byte == b';').filter_map(entry);
     all.filter(|service| names.insert(ServiceName(service.name.clone()))).collect()
 }

@@ -7,21 +7,20 @@
 use super::counts::Counts;
 use super::{Health, Instance, Provider, ServiceName};
 use crate::model::records;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::catalog::Lists;
 use villein_core::limits::VERIFIED_MEMBERS;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::response;
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// All hosts with instances.
 #[derive(Clone, Debug, Default)]
 pub struct Services {
     providers: BTreeMap<Text, Arc<Provider>>,
     /// The hosts that have announced each service, by its name in lower case. No set is empty.
-    hosts: SortedMap<Vec<u8>, SortedSet<Text>>,
+    hosts: BTreeMap<Vec<u8>, BTreeSet<Text>>,
     counts: Counts,
     revision: u64,
 }
@@ -115,8 +114,8 @@ impl Services {
     }
 
     /// The names of all announced services in lower case, each with the number of its hosts that have not left.
-    pub(crate) fn host_counts(&self) -> SortedMap<&[u8], usize> {
-        let mut counts: SortedMap<_, _> =
+    pub(crate) fn host_counts(&self) -> BTreeMap<&[u8], usize> {
+        let mut counts: BTreeMap<_, _> =
             self.hosts.iter().map(|(name, hosts)| (&name[..], hosts.len())).collect();
         let left = self.providers().filter(|host| host.health == Health::Gone);
         for service in left.flat_map(|host| service_names(Some(&**host))) {
@@ -161,15 +160,15 @@ impl Services {
     /// The instances of these services, or of all if none is named, sorted by service and host.
     pub fn of(&self, names: &[Text]) -> Vec<Instance<'_>> {
         if !names.is_empty() {
-            let names: SortedSet<_> = names.iter().map(|name| ServiceName(name.as_bytes())).collect();
+            let names: BTreeSet<_> = names.iter().map(|name| ServiceName(name.as_bytes())).collect();
             return names.iter().flat_map(|name| self.named(name.0)).collect();
         }
         let mut all: Vec<_> = self.all().collect();
-        all.stable_sort_by_key(|one| one.service());
+        all.sort_by_key(|one| one.service());
         all
     }
 }
 
-fn service_names(host: Option<&Provider>) -> SortedSet<ServiceName<&str>> {
+fn service_names(host: Option<&Provider>) -> BTreeSet<ServiceName<&str>> {
     host.into_iter().flat_map(Provider::entries).map(Instance::service).collect()
 }

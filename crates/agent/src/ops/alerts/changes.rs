@@ -1,13 +1,14 @@
 //! Decides when news become alerts: a change must last, those that come together go together, and flapping is damped.
 
+use std::collections::BTreeMap;
+
 use crate::limits::{ALERT_BATCH, ALERT_ENDS, ALERT_SETTLE};
 use crate::model::alerts::{Alert, AlertId, Ledger, State};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// The differences between the last assessment and the ledger.
 #[derive(Debug, Default)]
-pub(super) struct Changes(SortedMap<AlertId, Pending>);
+pub(super) struct Changes(BTreeMap<AlertId, Pending>);
 
 #[derive(Debug)]
 struct Pending {
@@ -51,7 +52,7 @@ impl Changes {
         if self.deadline().is_none_or(|due| at < due) {
             return Vec::new();
         }
-        let due = self.0.take_if(|_, pending| pending.due() <= at);
+        let due = self.0.extract_if(.., |_, pending| pending.due() <= at).collect::<Vec<_>>();
         due.into_iter().map(|(id, pending)| (id, pending.alert)).collect()
     }
 

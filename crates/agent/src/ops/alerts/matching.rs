@@ -2,24 +2,25 @@
 //!
 //! Invariant: an open alert keeps its ID until it ends, whichever release has opened it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::model::alerts::{Alert, AlertId, Ledger};
 use crate::model::problem::row::Subject;
 use crate::problems::causes::assessment::Finding;
-use villein_sorted::{SortedMap, SortedSet};
 
 pub(super) struct Matching {
     /// For each alert, the index of its most severe finding.
-    pub(super) findings: SortedMap<AlertId, usize>,
+    pub(super) findings: BTreeMap<AlertId, usize>,
     /// The IDs that the findings have by their codes.
-    identities: SortedSet<AlertId>,
+    identities: BTreeSet<AlertId>,
 }
 
 impl Matching {
     pub(super) fn new(findings: &[Finding], ledger: &Ledger) -> Matching {
         let open = ledger.iter().filter(|(_, alert)| alert.is_open() && alert.shared().is_none());
-        let open: SortedMap<AlertId, AlertId> = open.map(|(id, alert)| (identity(alert), id)).collect();
+        let open: BTreeMap<AlertId, AlertId> = open.map(|(id, alert)| (identity(alert), id)).collect();
 
-        let mut matching = Matching { findings: SortedMap::new(), identities: SortedSet::new() };
+        let mut matching = Matching { findings: BTreeMap::new(), identities: BTreeSet::new() };
         for (at, Finding { host, problem, .. }) in findings.iter().enumerate() {
             // An alert that release 0.6 has stored does not say which listener or file is meant, so it stands for all of them.
             let mut identities = vec![problem.alert_id(host)];

@@ -14,7 +14,6 @@ use crate::text::escape;
 use crate::text::time::{span, time};
 use serde_json::{Value, json};
 use villein_core::time::Duration;
-use villein_sorted::StableSort;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Length {
@@ -25,11 +24,11 @@ pub(super) enum Length {
 
 /// Puts the most urgent alerts first, but keeps moves in the order in which they happened, so the last one names the leader.
 pub(super) fn sort(alerts: &mut [(AlertId, &Alert)]) {
-    alerts.stable_sort_by_key(|(_, alert)| urgency(alert));
+    alerts.sort_by_cached_key(|(_, alert)| urgency(alert));
 
     // An alert from release 0.6 has no rank.
     let mut moves: Vec<_> = alerts.iter().copied().filter(|(_, alert)| alert.state == State::Moved).collect();
-    moves.stable_sort_by_key(|(_, alert)| {
+    moves.sort_by_cached_key(|(_, alert)| {
         (alert.details.as_ref().and_then(|details| details.rank), alert.time)
     });
 

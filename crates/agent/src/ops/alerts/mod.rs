@@ -42,12 +42,12 @@ use crate::records::history::ChangeKind;
 use crate::records::notifiers::Candidates;
 use crate::records::{Input, View};
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use villein_core::command::Command;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
-use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(crate) struct Alerts {
@@ -70,7 +70,7 @@ pub(crate) struct Alerts {
     review: Review,
     exchange: Option<PendingExchange>,
     /// The digest in the last message of each other notifying host.
-    digests: SortedMap<Text, u64>,
+    digests: BTreeMap<Text, u64>,
     /// The delivery on this host, and the number of the last one that has ended.
     running: Option<Running>,
     delivered: Option<u64>,

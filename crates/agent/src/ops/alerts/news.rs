@@ -1,5 +1,7 @@
 //! The differences between an assessment and the ledger, as the alerts that would report them.
 
+use std::collections::BTreeMap;
+
 use super::delivery::all_handlers;
 use super::matching::Matching;
 use super::overflow::Overflow;
@@ -11,7 +13,6 @@ use crate::model::problem::{Problem, Severity};
 use crate::model::remedy;
 use crate::problems::causes::assessment::{Assessment, Finding};
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, StableSort};
 
 /// An alert for all handlers, with nothing but its state.
 pub(super) fn blank(state: State, severity: Severity, cx: &Cx<'_>) -> Alert {
@@ -40,7 +41,7 @@ pub(super) fn of_findings(
     ledger: &mut Ledger,
     cx: &Cx<'_>,
 ) -> Vec<(AlertId, Alert)> {
-    let mut effects = SortedMap::<usize, Vec<String>>::new();
+    let mut effects = BTreeMap::<usize, Vec<String>>::new();
     for finding in findings {
         if let Some(cause) = finding.cause {
             effects.entry(cause).or_default().push(sentence(&finding.host, &finding.problem));
@@ -49,7 +50,7 @@ pub(super) fn of_findings(
 
     // The most severe problems get the room that is left.
     let mut found: Vec<(AlertId, usize)> = matching.findings.iter().map(|(id, at)| (*id, *at)).collect();
-    found.stable_sort_by_key(|(_, at)| findings[*at].problem.severity);
+    found.sort_by_key(|(_, at)| findings[*at].problem.severity);
 
     let mut overflow = Overflow::new(ledger);
     let mut news = Vec::new();

@@ -4,30 +4,31 @@
 //!
 //! Invariant: every new problem leads to a message, which names or counts it.
 
+use std::collections::BTreeMap;
+
 use super::news;
 use crate::cx::Cx;
 use crate::limits::{ALERT_SHARED_KEYS, ALERTS_CRITICAL, ALERTS_OF_RARE_CODE, ALERTS_SEPARATE};
 use crate::model::alerts::{Alert, AlertId, End, Ledger, Shared};
 use crate::model::problem::{Code, Severity};
 use crate::problems::causes::assessment::Finding;
-use villein_sorted::SortedMap;
 
 pub(super) struct Overflow<'a> {
     /// The alerts that cannot be dropped: in all, and for each code.
     live: usize,
-    live_by_code: SortedMap<Code, usize>,
+    live_by_code: BTreeMap<Code, usize>,
     /// The findings of each shared alert, by their keys.
-    shared: SortedMap<AlertId, SortedMap<u32, &'a Finding>>,
+    shared: BTreeMap<AlertId, BTreeMap<u32, &'a Finding>>,
 }
 
 impl<'a> Overflow<'a> {
     pub(super) fn new(ledger: &Ledger) -> Overflow<'a> {
-        let mut overflow = Overflow { live: 0, live_by_code: SortedMap::new(), shared: SortedMap::new() };
+        let mut overflow = Overflow { live: 0, live_by_code: BTreeMap::new(), shared: BTreeMap::new() };
         for (id, alert) in ledger.iter().filter(|(_, alert)| alert.is_live()) {
             overflow.live += 1;
             *overflow.live_by_code.entry(alert.problem().code).or_default() += 1;
             if alert.is_open() && alert.shared().is_some() {
-                overflow.shared.insert(id, SortedMap::new());
+                overflow.shared.insert(id, BTreeMap::new());
             }
         }
         overflow

@@ -6,6 +6,8 @@
 //!
 //! Invariant: a provisional alert is sent only while its sender may still be partitioned.
 
+use std::collections::BTreeSet;
+
 use super::delivery::all_handlers;
 use super::matching::Matching;
 use super::news;
@@ -24,7 +26,6 @@ use crate::records::history::{ChangeKind, History};
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::{SortedSet, StableSort};
 
 /// A host that reaches neither its cluster nor a receiver is probably the partitioned one. It reports only that, and holds
 /// back its conclusions about the others.
@@ -122,7 +123,7 @@ fn isolation_id(cx: &Cx<'_>) -> AlertId {
 fn isolation(cx: &Cx<'_>) -> Problem {
     let failed = cx.node.members().filter(|member| member.status == Status::Failed);
     let mut names: Vec<Text> = failed.map(|member| member.name).collect();
-    names.stable_sort();
+    names.sort();
 
     let others = if names.is_empty() { "the others".to_owned() } else { listed(&names) };
     Problem::new(Code::HostInMinority, describe_reach(cx), remedy::minority())
@@ -227,12 +228,12 @@ fn only_unreached<'a>(
     assessment: &Assessment<'_>,
     history: &'a History,
     cx: &Cx<'_>,
-) -> SortedSet<&'a Text> {
+) -> BTreeSet<&'a Text> {
     let now = cx.clock.now;
     let alert_age = cx.clock.unix_seconds.abs_diff(alert.began);
 
-    let mut returned = SortedSet::new();
-    let mut unreached = SortedSet::new();
+    let mut returned = BTreeSet::new();
+    let mut unreached = BTreeSet::new();
     for change in history.recent(now) {
         let age = change.at.age(now).as_secs();
         if change.what == ChangeKind::Joined && age <= alert_age {

@@ -27,6 +27,7 @@ use crate::model::presence::Presence;
 use crate::model::problem::{Acceptance, Code, Placed, causes, folded, kind};
 use crate::model::remedy;
 use crate::records::View;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::io::StreamId;
@@ -36,7 +37,6 @@ use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::Reply as RpcReply;
-use villein_sorted::{SortedMap, StableSort};
 
 /// Tests that this agent does, for its own clients and for other agents.
 #[derive(Debug)]
@@ -45,15 +45,15 @@ pub(crate) struct Doctor {
     pub(crate) key_age: key_age::KeyAge,
     rng: Rng,
     /// Requests of clients whose tests are not over.
-    rounds: SortedMap<u64, Round>,
+    rounds: BTreeMap<u64, Round>,
     /// Own tests, by their number.
-    tests: SortedMap<u64, Test>,
+    tests: BTreeMap<u64, Test>,
     /// Tests of other agents, by their number.
-    visits: SortedMap<u64, Visit>,
+    visits: BTreeMap<u64, Visit>,
     /// Packets that have arrived, by the number of their test. They may come before the question.
-    got: SortedMap<u64, (Instant, Got)>,
+    got: BTreeMap<u64, (Instant, Got)>,
     /// Questions that are passed on: the call to the node that is asked, and the call of the node that asks.
-    passed: SortedMap<StreamId, StreamId>,
+    passed: BTreeMap<StreamId, StreamId>,
     watch: Watch,
 }
 
@@ -94,11 +94,11 @@ impl Doctor {
             settings: settings::Settings::default(),
             key_age: key_age::KeyAge::default(),
             rng: Rng::new(seed),
-            rounds: SortedMap::new(),
-            tests: SortedMap::new(),
-            visits: SortedMap::new(),
-            got: SortedMap::new(),
-            passed: SortedMap::new(),
+            rounds: BTreeMap::new(),
+            tests: BTreeMap::new(),
+            visits: BTreeMap::new(),
+            got: BTreeMap::new(),
+            passed: BTreeMap::new(),
             watch: Watch::default(),
         }
     }
@@ -142,7 +142,7 @@ impl Doctor {
             members.clear();
         }
         self.rng.shuffle(&mut members);
-        members.stable_sort_by_key(|member| member.status != Status::Failed);
+        members.sort_by_key(|member| member.status != Status::Failed);
         if members.len() > EXAM_MEMBERS {
             let remedy = remedy::untested_members(remedy::argument(&members[EXAM_MEMBERS].name));
             members.truncate(EXAM_MEMBERS);
@@ -195,13 +195,13 @@ impl Doctor {
         match asker {
             Requester::Client(client, accepted) => {
                 findings.extend(self.key_age.diagnosis(cx));
-                findings.stable_sort_by(|one, other| one.order().cmp(&other.order()));
+                findings.sort_by(|one, other| one.order().cmp(&other.order()));
                 let mut findings =
                     problems::folded(&findings, tests, &cx.node.name().into(), cx.settings.advertised());
                 for finding in &mut findings {
                     finding.accept(&accepted, cx.node.name());
                 }
-                findings.stable_sort_by(|one, other| one.order().cmp(&other.order()));
+                findings.sort_by(|one, other| one.order().cmp(&other.order()));
                 let found = findings.into_iter().map(Diagnosis::into_record).collect();
                 cx.respond(client, Response::Body(RpcReply::Findings(found)));
             }

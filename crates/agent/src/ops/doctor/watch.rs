@@ -9,6 +9,7 @@ use super::problems::Diagnosis;
 use crate::cx::Cx;
 use crate::limits::{WATCH_CONNECTION, WATCH_PAUSE, WATCH_REMINDER, WATCH_TESTS};
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
@@ -16,15 +17,14 @@ use villein_core::member::{Member, Status};
 use villein_core::note::{Level, Note};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 /// Signs of faults, and what became of them.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     /// Connections to other agents that are not made yet.
-    dialed: SortedMap<StreamId, (SocketAddr, Instant)>,
+    dialed: BTreeMap<StreamId, (SocketAddr, Instant)>,
     /// Members that were tested lately, with the time of the first test and the faults that it has found.
-    tested: SortedMap<Text, (Instant, Option<Vec<Fault>>)>,
+    tested: BTreeMap<Text, (Instant, Option<Vec<Fault>>)>,
     /// Faults that the log has told.
     reported: Vec<(Text, Fault, Instant)>,
 }
@@ -63,7 +63,7 @@ impl Watch {
 
         let is_late =
             |_: &StreamId, (_, at): &mut (SocketAddr, Instant)| cx.clock.now.since(*at) >= WATCH_CONNECTION;
-        let late: Vec<_> = self.dialed.take_if(is_late).into_iter().map(|(_, (to, _))| to).collect();
+        let late: Vec<_> = self.dialed.extract_if(.., is_late).map(|(_, (to, _))| to).collect();
         late.into_iter().find_map(|to| self.choose(cx.node.members_at(to).next()?, cx))
     }
 

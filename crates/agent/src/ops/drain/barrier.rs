@@ -4,6 +4,8 @@
 //! Agents of Serf and of older releases cannot confirm, so they get a fixed time ([`Roster`]). Invariant: each client is
 //! answered once, at its timeout at the latest.
 
+use std::collections::BTreeMap;
+
 use super::roster::Roster;
 use super::{Announcement, Blocker, HealthTags, Parts};
 use crate::cx::Cx;
@@ -25,15 +27,14 @@ use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply as Body;
 use villein_rpc::drain::{AwaitDrain, NEEDS_VOTE, unasked};
 use villein_rpc::response::Finding;
-use villein_sorted::SortedMap;
 
 const HANDOVER: &str = "the quorum needs its vote until another host has taken it; see 'villein voters'";
 
 #[derive(Debug, Default)]
 pub(crate) struct Barrier {
-    clients: SortedMap<RequestId, Client>,
+    clients: BTreeMap<RequestId, Client>,
     /// One for each service that a client means, and one with an empty name for the host.
-    inquiries: SortedMap<Text, Inquiry>,
+    inquiries: BTreeMap<Text, Inquiry>,
     /// Whether the store has been told that a client waits for the quorum.
     watches_margin: bool,
 }
@@ -130,7 +131,7 @@ impl Barrier {
             return;
         }
         let tags = super::health_tags(&cx.node.local_member());
-        let mut versions = SortedMap::<Text, u64>::new();
+        let mut versions = BTreeMap::<Text, u64>::new();
         for client in self.clients.values_mut() {
             let version = versions.entry(client.service.clone()).or_default();
             *version = client.version(parts.features, cx).max(*version);
@@ -138,7 +139,7 @@ impl Barrier {
         let is_obsolete = |service: &Text, Inquiry { announcement, .. }: &mut Inquiry| {
             versions.get(service) != Some(&announcement.version) || announcement.tags != tags
         };
-        for (_, inquiry) in self.inquiries.take_if(is_obsolete) {
+        for (_, inquiry) in self.inquiries.extract_if(.., is_obsolete) {
             inquiry.roster.hang_up(cx);
         }
         for (service, version) in &versions {
@@ -195,7 +196,7 @@ impl Barrier {
                     || client.until <= now
                     || client.is_overtaken(features))
         };
-        for (client, wanted) in self.clients.take_if(is_over) {
+        for (client, wanted) in self.clients.extract_if(.., is_over) {
             let mut left = blockers.clone();
             left.extend(own(&wanted).into_iter().map(|why| (Text::from(cx.node.name()), why)));
             let finding =

@@ -7,27 +7,27 @@ use super::Blocker;
 use crate::cx::Cx;
 use crate::limits::{DRAIN_CALLS, DRAIN_RETRY, DRAIN_TURNS, DRAIN_UNCONFIRMED};
 use crate::model::peer::{PeerMessage, trailer};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, MemberHead, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Roster {
     /// The members that have changed since they were last followed; `None` before the first time.
-    changed: Option<SortedSet<Text>>,
-    others: SortedMap<Text, Other>,
+    changed: Option<BTreeSet<Text>>,
+    others: BTreeMap<Text, Other>,
     /// Those that have not applied the change.
-    behind: SortedSet<Text>,
+    behind: BTreeSet<Text>,
     /// The same by their steps.
-    unknown: SortedSet<Text>,
-    unsupported: SortedSet<(Instant, Text)>,
-    waiting: SortedSet<(Instant, Text)>,
+    unknown: BTreeSet<Text>,
+    unsupported: BTreeSet<(Instant, Text)>,
+    waiting: BTreeSet<(Instant, Text)>,
     /// Those in a call, each with the end of its turn.
-    called: SortedMap<Text, Instant>,
+    called: BTreeMap<Text, Instant>,
 }
 
 #[derive(Debug)]
@@ -103,7 +103,7 @@ impl Roster {
         let is_other = |member: &MemberHead<'_>| member.status == Status::Alive && member.name != node.name();
         let live = || MemberHead::all(node).filter(is_other).map(|member| Text::from(member.name));
 
-        for name in self.changed.replace(SortedSet::new()).unwrap_or_else(|| live().collect()) {
+        for name in self.changed.replace(BTreeSet::new()).unwrap_or_else(|| live().collect()) {
             match MemberHead::named(node, &name).filter(is_other) {
                 Some(member) => self.add(name, member.addr),
                 None => self.remove(&name, cx),

@@ -12,11 +12,11 @@ use crate::model::encryption::{EncryptedPrefixes, Prefix};
 use crate::model::kv::{describe, is_below};
 use crate::model::remedy::argument;
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::store::kv::{Error, Found, Item, Outcome, Scope};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 #[derive(Debug)]
 pub(super) struct NeededKeys {
@@ -26,7 +26,7 @@ pub(super) struct NeededKeys {
     unread: Vec<Text>,
     step: Step,
     /// By the prefix and the ID of the key.
-    needs: SortedMap<(Text, String), Need>,
+    needs: BTreeMap<(Text, String), Need>,
     /// Why a tree could not be read.
     failure: Option<Error>,
     is_cancelled: bool,
@@ -57,7 +57,7 @@ impl NeededKeys {
             current: current.clone(),
             proposed: proposed.clone(),
             step: Step::Idle,
-            needs: SortedMap::new(),
+            needs: BTreeMap::new(),
             failure: None,
             is_cancelled: false,
         }

@@ -1,5 +1,7 @@
 //! The services and the checks of this host that a reload adds, changes or removes.
 
+use std::collections::BTreeSet;
+
 use super::backends::Backends;
 use super::findings::{Action, Findings, HarmKind, Kind};
 use crate::config::Dynamic;
@@ -7,7 +9,6 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::features::files::{FileEffect, Proposal};
 use crate::model::service::ServiceName;
-use villein_sorted::SortedSet;
 
 pub(super) fn compare(
     proposed: &Dynamic,
@@ -124,6 +125,6 @@ fn is_renamed(service: &str, proposal: &Proposal, effects: &[FileEffect], cx: &C
         && losers.all(|effect| backends.stay_in(effect))
 }
 
-fn names(settings: &Dynamic) -> SortedSet<ServiceName<&str>> {
+fn names(settings: &Dynamic) -> BTreeSet<ServiceName<&str>> {
     settings.services.iter().map(|rule| ServiceName(&*rule.endpoint.service.name)).collect()
 }

@@ -22,6 +22,7 @@ use crate::model::presence::Presence;
 use crate::model::remedy::argument;
 use crate::records::{Input, View};
 use crate::text::escape;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
@@ -30,7 +31,6 @@ use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::Reply;
 use villein_rpc::response::Finding;
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 const UPGRADE: &str = "upgrade its agent to this release of Villein";
 
@@ -39,9 +39,9 @@ const UPGRADE: &str = "upgrade its agent to this release of Villein";
 pub(crate) struct Security {
     next_id: u64,
     /// Audits of this host that wait for its disk, the oldest first.
-    audits: SortedMap<u64, Audit>,
+    audits: BTreeMap<u64, Audit>,
     /// Requests that wait for other members, by the number of their fan-out.
-    surveys: SortedMap<u64, Survey>,
+    surveys: BTreeMap<u64, Survey>,
 }
 
 #[derive(Debug)]
@@ -54,7 +54,7 @@ struct Audit {
 #[derive(Debug)]
 enum Requester {
     /// A client, with the hosts that it has named; empty for all.
-    Client(RequestId, SortedSet<Text>),
+    Client(RequestId, BTreeSet<Text>),
     Peer(StreamId),
 }
 
@@ -165,13 +165,7 @@ impl Security {
         }
     }
 
-    fn survey(
-        &mut self,
-        client: RequestId,
-        names: &SortedSet<Text>,
-        mut own: Vec<Exposure>,
-        cx: &mut Cx<'_>,
-    ) {
+    fn survey(&mut self, client: RequestId, names: &BTreeSet<Text>, mut own: Vec<Exposure>, cx: &mut Cx<'_>) {
         if names.is_empty()
             && let Some(reason) = cx.stale.or(cx.incomplete)
         {
@@ -212,7 +206,7 @@ impl Security {
             found.extend(read_answer(answer.as_deref()).into_iter().map(|exposure| (name.clone(), exposure)));
         }
 
-        found.stable_sort_by(|(host, one), (other_host, other)| {
+        found.sort_by(|(host, one), (other_host, other)| {
             (!one.is_critical, &one.code, host).cmp(&(!other.is_critical, &other.code, other_host))
         });
         let records = found.into_iter().map(|(node, exposure)| {

@@ -1,5 +1,7 @@
 //! Decodes the reports of other agents.
 
+use std::collections::BTreeMap;
+
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::features::duties::Listing;
@@ -13,7 +15,6 @@ use crate::problems::reports::gathered::Gathered;
 use crate::problems::sites;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 
 /// Decodes the answers in slices, so that those of a large cluster delay no other input.
 #[derive(Debug)]
@@ -28,7 +29,7 @@ impl Decoder {
         let gathered = Gathered {
             at: cx.clock.now,
             window: (began, cx.clock.unix_seconds),
-            reports: SortedMap::new(),
+            reports: BTreeMap::new(),
             summary: listing.merged(answers, cx),
             outages: ReportedOutages::default(),
             voters: None,

@@ -4,7 +4,6 @@ use crate::cx::Cx;
 use crate::model::service::job::Job;
 use crate::model::status_items::item;
 use villein_rpc::response::{HostHealth, JobStatus, StatusItem};
-use villein_sorted::StableSort;
 
 /// The overdue jobs come first, because a summary shows only the beginning of a list.
 pub(super) fn all<'a>(cx: &Cx<'a>) -> Vec<Job<'a>> {
@@ -12,7 +11,7 @@ pub(super) fn all<'a>(cx: &Cx<'a>) -> Vec<Job<'a>> {
         return Vec::new();
     }
     let mut jobs = Job::all(cx.services);
-    jobs.stable_sort_by_key(Job::state);
+    jobs.sort_by_key(Job::state);
     jobs
 }
 

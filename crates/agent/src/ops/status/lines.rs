@@ -8,10 +8,10 @@ use crate::model::tags::is_reserved;
 use crate::problems::causes::explanation::{Explainer, Explanation, first_of_all};
 use crate::problems::causes::maintenance::PlannedWork;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::response::StatusFault;
-use villein_sorted::{SortedMap, StableSort};
 
 /// A problem that several hosts may share, with the record that clients get.
 pub(super) struct Line {
@@ -98,9 +98,9 @@ pub fn count_problems(all: &[StatusFault]) -> String {
 
 /// Lines for the failed hosts. A tag that they share comes before their names, because it points to the cause.
 pub(super) fn of_failed(failed: Vec<Placed>, hosts: impl Iterator<Item = Member>) -> Vec<Line> {
-    let mut failed: SortedMap<Text, Problem> = failed.into_iter().collect();
+    let mut failed: BTreeMap<Text, Problem> = failed.into_iter().collect();
     let hosts: Vec<Member> = if failed.len() >= FAILED_TOGETHER { hosts.collect() } else { Vec::new() };
-    let mut tagged: SortedMap<(&Text, &Text), Vec<&Text>> = SortedMap::new();
+    let mut tagged: BTreeMap<(&Text, &Text), Vec<&Text>> = BTreeMap::new();
     for host in &hosts {
         for tag in host.tags.iter().filter(|(name, _)| !is_reserved(name)) {
             tagged.entry(tag).or_default().push(&host.name);
@@ -108,13 +108,13 @@ pub(super) fn of_failed(failed: Vec<Placed>, hosts: impl Iterator<Item = Member>
     }
 
     // A tag whose hosts have all failed says more than one that a few more failed hosts share with live ones.
-    let failed_among = |names: &[&Text], failed: &SortedMap<Text, Problem>| {
+    let failed_among = |names: &[&Text], failed: &BTreeMap<Text, Problem>| {
         names.iter().filter(|name| failed.contains_key(**name)).count()
     };
     let shared = tagged.into_iter().filter(|(_, names)| names.len() >= FAILED_TOGETHER);
     let mut tags: Vec<_> =
         shared.map(|(tag, names)| (failed_among(&names, &failed) * 100 / names.len(), tag, names)).collect();
-    tags.stable_sort_by_key(|(percent, _, names)| Reverse((*percent, names.len())));
+    tags.sort_by_key(|(percent, _, names)| Reverse((*percent, names.len())));
 
     let mut lines = Vec::new();
     for (_, (name, value), names) in tags {

@@ -23,7 +23,6 @@ use crate::records::View;
 use villein_core::member::{Absence, Member, PeerKind};
 use villein_core::text::Text;
 use villein_rpc::response::{Account, Status, StatusItem, verdict};
-use villein_sorted::StableSort;
 
 /// `report` is `None` for a member that was not asked.
 pub(super) fn describe(
@@ -124,7 +123,7 @@ fn services(member: &Member, checks: &[StatusItem], cx: &Cx<'_>) -> Vec<StatusIt
         item(label, InstanceLine { state: &format!("{place}, {state}"), check: check.as_deref() }.to_string())
     };
     let mut all: Vec<_> = cx.services.on(&member.name).collect();
-    all.stable_sort_by_key(|one| one.service());
+    all.sort_by_key(|one| one.service());
     all.into_iter().map(line).collect()
 }
 

@@ -39,6 +39,7 @@ use crate::problems::reports::gathered::{self, Gathered};
 use crate::problems::reports::own::can_report;
 use crate::problems::{cluster, connectivity};
 use crate::records::{Input, View};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::command::Command;
 use villein_core::io::StreamId;
@@ -48,7 +49,6 @@ use villein_core::time::Instant;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
 use villein_rpc::voters::Voters;
-use villein_sorted::SortedMap;
 
 /// Collects the state of the cluster on demand.
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ pub(crate) struct StatusCollector {
     early_round: Instant,
     round: Option<Round>,
     /// Requests about single members, by the number of their fan-out.
-    members: SortedMap<u64, (RequestId, Question)>,
+    members: BTreeMap<u64, (RequestId, Question)>,
     /// The last overview, with the second and the version of the members and their floating addresses for which it was made.
     cached: Option<((i64, u64, bool), Arc<Status>)>,
 }

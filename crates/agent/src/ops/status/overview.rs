@@ -1,5 +1,7 @@
 //! The cluster's status on one screen: a headline, one line per problem, and further lists.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::lines::{self, Line};
 use super::{jobs, sites};
 use crate::cx::Cx;
@@ -26,7 +28,6 @@ use villein_core::member::{Member, MemberHead, PeerKind, Status as State};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::{Status, StatusFault, StatusItem, verdict};
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// Changes that `Last` names.
 const LAST: usize = 3;
@@ -68,7 +69,7 @@ pub(super) fn of_cluster(
 
     let changes = changes(history, view, cx);
 
-    let mut tagged: SortedMap<Text, Member> =
+    let mut tagged: BTreeMap<Text, Member> =
         out_of_service::members(cx.node).map(|member| (member.name.clone(), member)).collect();
     let (mut out, with_drains) = (Vec::new(), hosts_with_drained_services(gathered, cx));
     for host in &hosts {
@@ -110,7 +111,7 @@ fn last(changes: &[StatusItem], history: &History, cx: &Cx<'_>) -> Vec<StatusIte
     last.extend(
         history.event.iter().map(|(at, name)| timed(cx.clock.now.since(*at), "event", name.to_string(), cx)),
     );
-    last.stable_sort_by_key(|item| -item.at);
+    last.sort_by_key(|item| -item.at);
     last
 }
 
@@ -133,7 +134,7 @@ fn problem_lines(
         all.into_iter().partition(|line| line.problem.is_fault());
 
     // Causes come first, and then what users notice.
-    faults.stable_sort_by_key(|Line { problem, .. }| {
+    faults.sort_by_cached_key(|Line { problem, .. }| {
         let rank = kind::OF_CLUSTER.iter().position(|kind| problem.kind() == *kind);
         (problem.severity, problem.code != Code::KeyMismatch, rank.unwrap_or(usize::MAX))
     });
@@ -222,7 +223,7 @@ pub(super) fn out_of_service(
 }
 
 /// The hosts that may have a line of [`drained_services`]. Looking each host up would take a quarter of the overview's time.
-fn hosts_with_drained_services<'a>(gathered: Option<&'a Gathered>, cx: &'a Cx<'_>) -> SortedSet<&'a [u8]> {
+fn hosts_with_drained_services<'a>(gathered: Option<&'a Gathered>, cx: &'a Cx<'_>) -> BTreeSet<&'a [u8]> {
     let reports = gathered.into_iter().flat_map(|gathered| &gathered.reports);
     let reporting =
         reports.filter(|(_, report)| report.as_ref().is_ok_and(|report| !report.drained_services.is_empty()));
@@ -236,7 +237,7 @@ fn drained_services(
     view: View<'_>,
     cx: &Cx<'_>,
 ) -> Vec<StatusItem> {
-    let reported: SortedMap<String, u64> = if host == cx.node.name() {
+    let reported: BTreeMap<String, u64> = if host == cx.node.name() {
         own::drained_services(view, cx).into_iter().collect()
     } else {
         let of_report = |gathered: &Gathered| {
@@ -256,7 +257,7 @@ fn drained_services(
     let drained = cx.services.provider(host).into_iter().flat_map(|host| {
         host.instances_where(|entry| service::State::of_sign(entry.state) == service::State::Drained)
     });
-    let mut names: SortedSet<String> = drained
+    let mut names: BTreeSet<String> = drained
         .filter(|one| one.is_routable())
         .map(|one| {
             reported.keys().find(|name| one.service().is(name)).cloned().unwrap_or_else(|| one.label())
@@ -348,13 +349,13 @@ fn changes(history: &History, view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
         later.what == earlier.what && later.at.since(earlier.at) < HISTORY_TOGETHER
     });
     let line = |burst: &[&Change]| {
-        let names: SortedSet<Text> = burst.iter().map(|change| change.name.clone()).collect();
+        let names: BTreeSet<Text> = burst.iter().map(|change| change.name.clone()).collect();
         let what = burst[0].what.describe(names.len() > 1);
         timed(burst[0].at.age(cx.clock.now), listed(&Vec::from_iter(names)), what, cx)
     };
     let mut all = duties::moves(view, cx);
     all.extend(bursts.take(HISTORY_SHOWN).map(line));
-    all.stable_sort_by_key(|item| std::cmp::Reverse(item.at));
+    all.sort_by_key(|item| std::cmp::Reverse(item.at));
     all.truncate(HISTORY_SHOWN);
     all
 }

@@ -3,6 +3,8 @@
 //! Reports do not name the duty of a site check. So an agent that lacks the check infers the duty from the hosts that were requested.
 //! Invariant: that guess decides only under which duty a result is shown, and never whether it is a problem.
 
+use std::collections::BTreeMap;
+
 use crate::cx::Cx;
 use crate::limits::SITE_HOSTS;
 use crate::model::site_result::{SiteRequest, SiteResult};
@@ -12,20 +14,19 @@ use crate::records::View;
 use crate::records::sites::serving_member;
 use villein_core::text::Text;
 use villein_rpc::response::{HostHealth, SiteStatus, site_health};
-use villein_sorted::{SortedMap, StableSort};
 
 /// The results of one site. Each value says whether the requests pass.
 #[derive(Default)]
 struct Site {
     /// The request to its address, by the host that sends it.
-    observers: SortedMap<Text, bool>,
+    observers: BTreeMap<Text, bool>,
     /// The requests to the hosts of its duty. One observer that fails is enough.
-    hosts: SortedMap<Text, bool>,
+    hosts: BTreeMap<Text, bool>,
 }
 
 /// Failing sites come first, because a summary shows only the beginning of a list.
 pub(super) fn all(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<SiteStatus> {
-    let mut sites = SortedMap::<String, Site>::new();
+    let mut sites = BTreeMap::<String, Site>::new();
     for (observer, SiteResult { request: SiteRequest { site, host }, is_up }) in
         observations(gathered, view, cx)
     {
@@ -38,7 +39,7 @@ pub(super) fn all(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> V
 
     let mut all: Vec<SiteStatus> =
         sites.into_iter().map(|(name, site)| record(&name, site, view, cx)).collect();
-    all.stable_sort_by_key(|site| {
+    all.sort_by_cached_key(|site| {
         let has_failing_host = site.hosts.iter().any(|host| host.health == site_health::UNHEALTHY);
         (site.health != site_health::UNHEALTHY, !has_failing_host)
     });
@@ -61,7 +62,7 @@ fn record(name: &str, mut site: Site, view: View<'_>, cx: &Cx<'_>) -> SiteStatus
             view.features.duties.report().hosts(duty).filter(|host| !site.hosts.contains_key(*host));
         let unknown = |host: &Text| HostHealth { node: host.clone(), health: site_health::UNKNOWN.into() };
         hosts.extend(skipped.take(SITE_HOSTS).map(unknown));
-        hosts.stable_sort_by_key(|host| host.node.clone());
+        hosts.sort_by_cached_key(|host| host.node.clone());
     }
 
     let health = if site.observers.is_empty() {
@@ -79,13 +80,13 @@ fn record(name: &str, mut site: Site, view: View<'_>, cx: &Cx<'_>) -> SiteStatus
 }
 
 /// The duties that all requested hosts offer, and as few others as possible. Of those, one with a floating address is preferred.
-fn likely_duties(requested: &SortedMap<Text, bool>, view: View<'_>, cx: &Cx<'_>) -> Vec<Text> {
+fn likely_duties(requested: &BTreeMap<Text, bool>, view: View<'_>, cx: &Cx<'_>) -> Vec<Text> {
     if requested.is_empty() {
         return Vec::new();
     }
 
     let report = view.features.duties.report();
-    let mut by_fit = SortedMap::<_, Vec<Text>>::new();
+    let mut by_fit = BTreeMap::<_, Vec<Text>>::new();
     for duty in report.offered() {
         if !requested.keys().all(|host| report.is_offered_by(duty, host)) {
             continue;
@@ -97,7 +98,7 @@ fn likely_duties(requested: &SortedMap<Text, bool>, view: View<'_>, cx: &Cx<'_>)
     by_fit.into_values().next().unwrap_or_default()
 }
 
-fn results(all: &SortedMap<Text, bool>) -> Vec<HostHealth> {
+fn results(all: &BTreeMap<Text, bool>) -> Vec<HostHealth> {
     all.iter()
         .map(|(host, is_up)| HostHealth { node: host.clone(), health: health_of(*is_up).into() })
         .collect()

@@ -1,5 +1,7 @@
 //! `villein why DUTY`: the leaders that a duty has had, and why it has moved. It also selects the problems of one duty.
 
+use std::collections::BTreeSet;
+
 use super::service::OF_WHOLE_HOST;
 use crate::cx::Cx;
 use crate::limits::WHY_DAY;
@@ -9,7 +11,6 @@ use crate::model::problem::row::Subject;
 use crate::model::remedy;
 use villein_core::text::Text;
 use villein_rpc::response::{Account, Duties, Finding, Status, StatusFault, Trace};
-use villein_sorted::{SortedSet, StableSort};
 
 /// The problems that end every lease, although its holder may still be listed.
 const OF_QUORUM: [Code; 3] = [Code::QuorumLost, Code::QuorumBlocked, Code::StoreStopped];
@@ -24,7 +25,7 @@ pub fn names_duty(problem: &StatusFault, name: &Text) -> bool {
 pub fn duty_problems(name: &Text, duties: &Duties, cluster: &Status) -> Vec<StatusFault> {
     let all = &cluster.faults;
     let listed = duties.leases.iter().filter(|duty| duty.name == *name);
-    let hosts: SortedSet<&Text> =
+    let hosts: BTreeSet<&Text> =
         listed.flat_map(|duty| duty.holders.iter().map(|holder| &holder.node).chain(&duty.waiting)).collect();
     let has_addresses = duties.addresses.iter().any(|set| set.duty == *name && !set.ips.is_empty());
 
@@ -44,7 +45,7 @@ pub fn duty_problems(name: &Text, duties: &Duties, cluster: &Status) -> Vec<Stat
         }
     };
 
-    let mut selected = SortedSet::new();
+    let mut selected = BTreeSet::new();
     for (at, problem) in all.iter().enumerate().filter(|(_, problem)| is_relevant(problem)) {
         selected.insert(at);
         selected.extend(problem.cause_in(all));
@@ -75,7 +76,7 @@ pub(crate) fn traces(name: &Text, table: &Table, cx: &Cx<'_>) -> Vec<Trace> {
             traces.push(Trace { at, offset, by: name.clone(), kind: kind.into(), what: what.into() });
         }
     }
-    traces.stable_sort_by_key(|trace| trace.at);
+    traces.sort_by_key(|trace| trace.at);
     traces
 }
 

@@ -24,6 +24,7 @@ use crate::problems::cluster::absence;
 use crate::records::View;
 use crate::records::journal::{Outlier, Trace};
 use crate::text::time::span;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
@@ -32,7 +33,6 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply as Body;
 use villein_rpc::response::{Account, Finding, Trace as TraceRecord};
-use villein_sorted::{SortedMap, StableSort};
 
 /// Beginning of a remedy that only points to the account of a member. Clients match it to print it once.
 pub const HINT: &str = "'villein why ";
@@ -50,7 +50,7 @@ pub fn unplanned_moves(count: u64) -> String {
 pub(crate) struct Why {
     rng: Rng,
     /// Requests that wait for other agents, by the number of their fan-out.
-    pending: SortedMap<u64, (RequestId, Question)>,
+    pending: BTreeMap<u64, (RequestId, Question)>,
 }
 
 /// A request of a client.
@@ -63,7 +63,7 @@ pub(crate) struct Question {
 
 impl Why {
     pub(crate) fn new(seed: [u8; 32]) -> Why {
-        Why { rng: Rng::new(seed), pending: SortedMap::new() }
+        Why { rng: Rng::new(seed), pending: BTreeMap::new() }
     }
 
     /// Answers a client; without a name, it wants to know which members stand out.
@@ -89,7 +89,7 @@ impl Why {
             account.traces.extend(drain::traces(&account.node, answers, view, cx));
             // A duty may have the name of a member.
             account.traces.extend(duty::traces(&account.node, view.features.duties.report().terms(), cx));
-            account.traces.stable_sort_by_key(|trace| trace.at);
+            account.traces.sort_by_key(|trace| trace.at);
             cx.respond(client, Response::Body(reply(account, view, cx)));
         }
     }
@@ -106,7 +106,7 @@ impl Why {
             .filter(|member| cx.node.absence(&member.name).is_none())
             .collect();
         self.rng.shuffle(&mut others);
-        others.stable_sort_by_key(|member| !traces.iter().any(|trace| trace.by == member.name));
+        others.sort_by_cached_key(|member| !traces.iter().any(|trace| trace.by == member.name));
         others.truncate(WHY_ASKED);
         (Question { node: node.clone(), failures: view.journal.failures(node, now), traces }, others)
     }
@@ -184,7 +184,7 @@ impl Question {
                 (Observation::CalledFailed.kind(), Observation::CalledFailed.describe()),
             ));
         }
-        traces.stable_sort_by_key(|trace| trace.at);
+        traces.sort_by_key(|trace| trace.at);
         Account {
             status: member.map(|member| member.status.name().into()).unwrap_or_default(),
             failures: self.failures.max(usize::from(has_failed && gone < WHY_DAY)) as u64,
@@ -211,7 +211,7 @@ fn addr_of(node: &[u8], cx: &Cx<'_>) -> Option<SocketAddr> {
 
 /// Makes one story of what several agents saw and heard. All of them hear the same messages, at nearly the same time.
 fn merged(mut traces: Vec<Trace>) -> Vec<Trace> {
-    traces.stable_sort_by(|one, other| (one.at, &one.by, one.what).cmp(&(other.at, &other.by, other.what)));
+    traces.sort_by(|one, other| (one.at, &one.by, one.what).cmp(&(other.at, &other.by, other.what)));
     let last_heard = traces.iter().rposition(|trace| trace.what == Observation::Heard);
     let mut story: Vec<Trace> = Vec::new();
     for (place, trace) in traces.iter().enumerate() {
@@ -242,7 +242,7 @@ fn suspects(view: View<'_>, cx: &Cx<'_>) -> Vec<Finding> {
     // In a small cluster two are many.
     let many = cx.node.live_nodes().saturating_sub(1).clamp(2, 3);
     let mut outliers = view.journal.outliers(many, cx.clock.now);
-    outliers.stable_sort_by_key(|one| (one.accused.is_empty(), std::cmp::Reverse(one.failures)));
+    outliers.sort_by_key(|one| (one.accused.is_empty(), std::cmp::Reverse(one.failures)));
     let found = outliers.into_iter().map(|one| {
         let Outlier { node, accused, accusers, failures } = one;
         let (weight, what, remedy) = if accused.is_empty() {

@@ -2,6 +2,8 @@
 //!
 //! The history and the status already cover hosts of every release, so this needs no message between agents.
 
+use std::collections::BTreeSet;
+
 use crate::io::Clock;
 use crate::limits::HISTORY_SHOWN;
 use crate::model::problem::Code;
@@ -10,7 +12,6 @@ use crate::model::service::{Health, Instance, ServiceName, Services, endpoint};
 use crate::records::history::{Change, ChangeKind, History};
 use villein_core::text::Text;
 use villein_rpc::response::{StatusFault, Trace};
-use villein_sorted::SortedSet;
 
 /// The problems of a host that take all its instances out of service, or hide the results of their checks.
 pub(super) const OF_WHOLE_HOST: [Code; 5] =
@@ -18,8 +19,8 @@ pub(super) const OF_WHOLE_HOST: [Code; 5] =
 
 /// The problems of the service `name`, of its `instances`, and of their containers and hosts.
 pub fn service_problems(name: &[u8], instances: &[Instance<'_>], all: &[StatusFault]) -> Vec<StatusFault> {
-    let hosts: SortedSet<&Text> = instances.iter().map(|one| &one.host().name).collect();
-    let ids: SortedSet<(&Text, &[u8])> =
+    let hosts: BTreeSet<&Text> = instances.iter().map(|one| &one.host().name).collect();
+    let ids: BTreeSet<(&Text, &[u8])> =
         instances.iter().map(|one| (&one.host().name, one.id().as_bytes())).collect();
 
     let mut found = Vec::new();
@@ -46,7 +47,7 @@ pub fn service_problems(name: &[u8], instances: &[Instance<'_>], all: &[StatusFa
 
 /// The latest changes of the instances of a service and of their hosts, oldest first.
 pub(super) fn changes(service: &[u8], history: &History, services: &Services, clock: Clock) -> Vec<Trace> {
-    let mut hosts: SortedSet<&Text> = services.providers_of(service).map(|host| &host.member.name).collect();
+    let mut hosts: BTreeSet<&Text> = services.providers_of(service).map(|host| &host.member.name).collect();
     let mut traces = Vec::new();
 
     for Change { at, name: host, what, .. } in history.recent(clock.now) {

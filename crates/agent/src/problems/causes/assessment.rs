@@ -2,6 +2,8 @@
 //!
 //! [`outcome`](super::outcome) judges the problems that are no longer among them.
 
+use std::collections::BTreeSet;
+
 use super::explanation::{Explainer, Explanation};
 use crate::cx::Cx;
 use crate::model::alerts::AlertId;
@@ -15,7 +17,6 @@ use crate::problems::{cluster, host, sites, voters};
 use crate::records::View;
 use villein_core::text::Text;
 use villein_rpc::response::VoterState;
-use villein_sorted::SortedSet;
 
 pub(crate) struct Assessment<'a> {
     /// The critical problems and the warnings.
@@ -25,11 +26,11 @@ pub(crate) struct Assessment<'a> {
     pub(crate) services: Services<'a>,
     pub(crate) sites: sites::Results,
     /// The warnings that the operator has accepted.
-    pub(crate) accepted: SortedSet<AlertId>,
+    pub(crate) accepted: BTreeSet<AlertId>,
     /// All that hosts report of themselves, including notes and what the line of another problem has absorbed.
-    pub(crate) reported: SortedSet<AlertId>,
+    pub(crate) reported: BTreeSet<AlertId>,
     /// The codes of all problems, with their hosts.
-    pub(super) codes: SortedSet<(Code, Text)>,
+    pub(super) codes: BTreeSet<(Code, Text)>,
 }
 
 #[derive(Debug)]
@@ -55,7 +56,7 @@ impl<'a> Assessment<'a> {
 
         let gathered = if cx.stale.is_none() { gathered } else { None };
         let own = host::problems(view, cx);
-        let mut reported: SortedSet<AlertId> =
+        let mut reported: BTreeSet<AlertId> =
             own.iter().map(|problem| problem.alert_id(cx.node.name())).collect();
         for (host, report) in gathered.iter().flat_map(|gathered| &gathered.reports) {
             let problems = report.iter().flat_map(|report| &report.problems);

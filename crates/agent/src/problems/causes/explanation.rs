@@ -203,18 +203,19 @@ pub(crate) fn first_of_all(
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
     use crate::cx::testing::{TestCx, config};
     use crate::model::problem::row::Scope;
     use crate::model::problem::tests::{examples, reworded};
-    use villein_sorted::SortedMap;
 
     /// Whether each problem is explained on the host `a`, which restarts, and on `b`.
     fn decisions(problems: &[Problem]) -> Vec<[bool; 2]> {
         let mut test = TestCx::new(config());
         let explainer = Explainer {
             maintenance: Maintenance::of_restarting("a"),
-            services: &Services(SortedMap::new()),
+            services: &Services(BTreeMap::new()),
             history: &History::default(),
             departures: &Departures::default(),
             cx: &test.cx(),

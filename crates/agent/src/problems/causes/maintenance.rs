@@ -1,5 +1,7 @@
 //! Which hosts are in planned maintenance. [`explanation`](super::explanation) decides which problems follow from that.
 
+use std::collections::BTreeMap;
+
 use crate::cx::Cx;
 use crate::limits::ALERT_RECOVERY;
 use crate::model::out_of_service::{self, OutOfService};
@@ -9,7 +11,6 @@ use crate::records::history::{ChangeKind, History};
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::SortedMap;
 
 /// What is being done to a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +27,9 @@ pub(crate) enum PlannedWork {
 #[derive(Debug, Default)]
 pub(super) struct Maintenance {
     /// The hosts whose agents run, but that are out of service on purpose.
-    withdrawn: SortedMap<Text, PlannedWork>,
+    withdrawn: BTreeMap<Text, PlannedWork>,
     /// The hosts whose agents are going, are expected back, or have only just returned.
-    interrupted: SortedMap<Text, PlannedWork>,
+    interrupted: BTreeMap<Text, PlannedWork>,
 }
 
 impl PlannedWork {

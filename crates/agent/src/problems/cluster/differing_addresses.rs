@@ -10,7 +10,6 @@ use crate::model::problem::{Code, Problem, listed};
 use crate::model::remedy;
 use crate::records::View;
 use villein_core::text::Text;
-use villein_sorted::StableSort;
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let problem = |(duty, sets): (&Text, Vec<AddressSet>)| {
@@ -30,7 +29,7 @@ pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
 fn describe(set: &AddressSet, all: &[AddressSet]) -> String {
     // A long list is cut short, so the addresses that another host lacks come first.
     let mut ips = set.ips.clone();
-    ips.stable_sort_by_key(|ip| all.iter().all(|other| other.ips.binary_search(ip).is_ok()));
+    ips.sort_by_cached_key(|ip| all.iter().all(|other| other.ips.binary_search(ip).is_ok()));
 
     let ips: Vec<Text> = ips.iter().map(|ip| ip.to_string().into()).collect();
     let ips = if ips.is_empty() { "none".to_owned() } else { listed(&ips) };

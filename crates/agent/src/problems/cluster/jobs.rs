@@ -3,6 +3,8 @@
 //! One instance that passes proves that the [job](crate::model::service::job) has run.
 //! Invariant: an instance that keeps failing while another passes stays a problem.
 
+use std::collections::BTreeMap;
+
 use crate::cx::Cx;
 use crate::limits::{JOB_CHECK_EVERY, JOB_DISAGREEMENT, REPORT_PROBLEMS};
 use crate::model::job_check::JobCheck;
@@ -18,14 +20,13 @@ use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::response::Holder;
-use villein_sorted::SortedMap;
 
 /// What the hosts of one job have in common.
 struct Job {
     /// For how long its check has passed on some host; `None` if it passes on none.
     passes_for: Option<Duration>,
     /// The interval of each instance whose host reports it, by host and label.
-    intervals: SortedMap<(Text, String), Duration>,
+    intervals: BTreeMap<(Text, String), Duration>,
 }
 
 impl Job {
@@ -38,7 +39,7 @@ impl Job {
     ) -> Job {
         let now = cx.clock.now;
         let observed_since = view.history.observed_since(now);
-        let mut job = Job { passes_for: None, intervals: SortedMap::new() };
+        let mut job = Job { passes_for: None, intervals: BTreeMap::new() };
 
         for instance in instances(service, cx) {
             let (host, label) = (&instance.host().name, instance.label());
@@ -76,7 +77,7 @@ impl Job {
 /// Replaces the problems of the instances of jobs.
 pub(super) fn merge(problems: &mut Vec<Placed>, gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) {
     let mut changes = None;
-    let mut failing = SortedMap::new();
+    let mut failing = BTreeMap::new();
     problems.retain(|(host, problem)| {
         if !matches!(problem.code, Code::InstanceFailing | Code::InstanceFlapping) {
             return true;

@@ -11,6 +11,8 @@ pub(crate) mod releases;
 mod routes;
 pub(crate) mod services;
 
+use std::collections::BTreeSet;
+
 use self::members::{of_member, unresponsive};
 use self::services::Services;
 use crate::cx::Cx;
@@ -26,7 +28,6 @@ use crate::text::time::span;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::SortedSet;
 
 /// All problems, and the services. An agent that cannot know its members knows only its own host.
 pub(crate) fn assess<'a>(
@@ -65,7 +66,7 @@ pub(crate) fn assess<'a>(
 /// The warnings that this host accepts, and those that any other accepts for the whole cluster.
 pub(crate) fn accepted(gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<Acceptance> {
     let reports = gathered.into_iter().flat_map(|gathered| gathered.reports.values().flatten());
-    let all: SortedSet<&Acceptance> =
+    let all: BTreeSet<&Acceptance> =
         reports.flat_map(|report| &report.accepted).chain(&cx.settings.dynamic.accepted_warnings).collect();
     all.into_iter().cloned().collect()
 }
@@ -120,7 +121,7 @@ fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Pla
 
 /// The problem of a duty includes the reasons of its hosts, and the problem of a voter says whether it answers.
 fn remove_repetitions(found: &mut Vec<Placed>, of_duties: &[Placed], own: &Text) {
-    let index: SortedSet<(Code, &Text, &str)> =
+    let index: BTreeSet<(Code, &Text, &str)> =
         of_duties.iter().map(|(host, problem)| (problem.code, host, &*problem.name)).collect();
 
     found.retain(|(host, problem)| {

@@ -4,6 +4,8 @@
 //!
 //! Invariant: what others report never overrides this agent's view of a member, and is neither stored nor passed on.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::members::failed;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
@@ -18,14 +20,13 @@ use crate::text::escape;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// The agents whose lists are fetched.
 #[derive(Debug, Default)]
 pub(crate) struct Witnesses {
-    pub(crate) all: SortedSet<Text>,
+    pub(crate) all: BTreeSet<Text>,
     /// Those whose departures count.
-    of_departures: SortedSet<Text>,
+    of_departures: BTreeSet<Text>,
 }
 
 /// The merged lists of the witnesses.
@@ -34,7 +35,7 @@ pub(crate) struct ReportedOutages {
     /// The time to which the ages refer.
     at: Instant,
     /// Each failed host with an agent that has reported it.
-    failed: SortedMap<Text, (FailedHost, Text)>,
+    failed: BTreeMap<Text, (FailedHost, Text)>,
     departed: Vec<(String, u32)>,
 }
 
@@ -42,7 +43,7 @@ pub(crate) struct ReportedOutages {
 pub(crate) fn own(view: View<'_>, cx: &Cx<'_>) -> Outages {
     let mut outages = view.departures.current(cx);
     if cx.stale.is_none() {
-        let failed: SortedSet<&[u8]> = MemberHead::failed(cx.node).map(|member| member.name).collect();
+        let failed: BTreeSet<&[u8]> = MemberHead::failed(cx.node).map(|member| member.name).collect();
         outages.failed.extend(failed.into_iter().map(|name| FailedHost {
             name: name.into(),
             age: cx.node.gone_for(name).map_or(0, seconds),
@@ -73,8 +74,8 @@ impl Witnesses {
 }
 
 /// One agent for each of the longest lists that differ from the own one.
-fn longest<'a>(lists: impl Iterator<Item = (ListDigest, &'a Text)>, own: ListDigest) -> SortedSet<Text> {
-    let distinct: SortedMap<_, _> = lists.filter(|(list, _)| list.count > 0 && *list != own).collect();
+fn longest<'a>(lists: impl Iterator<Item = (ListDigest, &'a Text)>, own: ListDigest) -> BTreeSet<Text> {
+    let distinct: BTreeMap<_, _> = lists.filter(|(list, _)| list.count > 0 && *list != own).collect();
     distinct.into_values().rev().take(OUTAGE_WITNESSES).cloned().collect()
 }
 
@@ -117,8 +118,8 @@ impl ReportedOutages {
         removals.extend(merged.failed.keys().filter_map(|name| {
             Some(Removal { name: name.clone(), age: seconds(cx.node.gone_for(name)?), is_undone: false })
         }));
-        removals.stable_sort_by_key(|removal| (std::cmp::Reverse(removal.age), removal.is_undone));
-        let is_undone: SortedMap<Text, bool> =
+        removals.sort_by_key(|removal| (std::cmp::Reverse(removal.age), removal.is_undone));
+        let is_undone: BTreeMap<Text, bool> =
             removals.into_iter().map(|one| (one.name, one.is_undone)).collect();
         merged.failed.retain(|name, _| is_undone.get(name) != Some(&false));
         merged

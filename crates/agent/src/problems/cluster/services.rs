@@ -5,6 +5,8 @@
 //!
 //! Only the host of that file knows of it, so that host reports it. Invariant: a service makes at most one problem here.
 
+use std::collections::BTreeMap;
+
 use super::outages::ReportedOutages;
 use crate::cx::Cx;
 use crate::model::problem::row::Subject;
@@ -17,10 +19,9 @@ use crate::records::View;
 use crate::text::suggest::nearest;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::SortedMap;
 
 /// All services that count for this agent, by name.
-pub(crate) struct Services<'a>(pub(crate) SortedMap<ServiceName, Service<'a>>);
+pub(crate) struct Services<'a>(pub(crate) BTreeMap<ServiceName, Service<'a>>);
 
 #[derive(Default)]
 pub(crate) struct Service<'a> {
@@ -57,7 +58,7 @@ impl Service<'_> {
 impl<'a> Services<'a> {
     /// An agent that cannot know its members judges no service.
     pub(crate) fn new(view: View<'_>, cx: &Cx<'a>) -> Services<'a> {
-        let mut all = SortedMap::<ServiceName, Service<'a>>::new();
+        let mut all = BTreeMap::<ServiceName, Service<'a>>::new();
         if cx.stale_services().is_some() {
             return Services(all);
         }

@@ -3,6 +3,8 @@
 //! Invariant: a backend is in at most one warning of each kind, however many files list it. The sentences omit this host's name,
 //! so that `status` folds the equal warnings of several load balancers into one, and names them all.
 
+use std::collections::BTreeSet;
+
 use crate::cx::Cx;
 use crate::features::files::Backend;
 use crate::limits::PROBLEM_NAMES;
@@ -12,14 +14,13 @@ use crate::records::View;
 use crate::records::backends::{Failure, is_expected};
 use crate::text::escape;
 use villein_core::text::Text;
-use villein_sorted::SortedSet;
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut all: Vec<Problem> =
         view.backends.banning().take(PROBLEM_NAMES).map(|backend| of_ban(backend, cx)).collect();
 
     let unreachable = view.backends.unreachable(cx);
-    let mut seen = SortedSet::new();
+    let mut seen = BTreeSet::new();
     for (path, backends) in view.features.files.report().backends() {
         let mut failing = Vec::new();
         let mut databases = Vec::new();

@@ -2,6 +2,8 @@
 //!
 //! Only the dates are kept, and they are compared with the clock on demand. So an expiry needs no timer.
 
+use std::collections::BTreeMap;
+
 use crate::config::entry::check::CheckTarget;
 use crate::cx::Cx;
 use crate::io::tls::Validity;
@@ -12,7 +14,6 @@ use crate::records::View;
 use crate::text::escape;
 use crate::text::time::{span, utc};
 use villein_core::time::Duration;
-use villein_sorted::SortedMap;
 
 /// What has seen a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,8 +39,8 @@ impl Source {
 }
 
 /// For each source and name, the certificate that expires first.
-pub(crate) fn all(view: View<'_>) -> SortedMap<(Source, String), Validity> {
-    let mut all = SortedMap::<(Source, String), Validity>::new();
+pub(crate) fn all(view: View<'_>) -> BTreeMap<(Source, String), Validity> {
+    let mut all = BTreeMap::<(Source, String), Validity>::new();
     let mut add = |source, name: &[u8], validity: Validity| {
         let known = all.entry((source, escape::line(name).into_owned())).or_insert(validity);
         if validity.not_after < known.not_after {
@@ -65,7 +66,7 @@ pub(crate) fn all(view: View<'_>) -> SortedMap<(Source, String), Validity> {
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     // A service and a duty of one name share an alert, so only the earlier expiry is reported.
-    let mut by_name = SortedMap::<String, (Source, Validity)>::new();
+    let mut by_name = BTreeMap::<String, (Source, Validity)>::new();
     for ((source, name), validity) in all(view) {
         let known = by_name.entry(name).or_insert((source, validity));
         if validity.not_after < known.1.not_after {

@@ -1,5 +1,7 @@
 //! The problems of encrypted prefixes on this host.
 
+use std::collections::BTreeMap;
+
 use crate::cx::Cx;
 use crate::cx::announced_prefixes::{AnnouncedPrefixes, MissingPrefix};
 use crate::limits::UNVERIFIED_KEYS;
@@ -9,10 +11,9 @@ use crate::model::remedy::{self, argument};
 use crate::records::View;
 use crate::text::escape;
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
-    let mut by_key: SortedMap<&Text, Problem> = SortedMap::new();
+    let mut by_key: BTreeMap<&Text, Problem> = BTreeMap::new();
     for (key, fault) in view.features.store.report().unverified {
         by_key.insert(key, unreadable(key, fault, "its clients get an error"));
     }

@@ -1,5 +1,7 @@
 //! The problems of this host's generated files.
 
+use std::collections::BTreeMap;
+
 use crate::config::entry::file::{FileRule, Source};
 use crate::features::files::{FileReport, FileState, HoldReason, ProgramReport, ReloadFault, Reply, Wait};
 use crate::limits::{STEP_OVERDUE, VALUE_OUTAGE};
@@ -12,12 +14,11 @@ use crate::text::escape;
 use villein_core::store::{Link, kv};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 /// At most one for each file.
 pub(super) fn problems(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
     let (files, unfollowed) = (view.features.files.report(), unfollowed(view, now));
-    let overdue: SortedMap<_, _> =
+    let overdue: BTreeMap<_, _> =
         files.waits().filter(|(_, (_, since))| now.since(*since) >= STEP_OVERDUE).collect();
     files.files().zip(files.programs()).filter_map(move |((path, file), (_, program))| {
         let problem = of_failure(&path, file, program.rule, view, now)
@@ -47,7 +48,7 @@ pub(super) fn problems(view: View<'_>, now: Instant) -> impl Iterator<Item = Pro
 
 /// Those of the files' contents.
 pub(super) fn warnings(view: View<'_>) -> impl Iterator<Item = Problem> {
-    let by_path: SortedMap<_, _> = view.features.files.report().files().collect();
+    let by_path: BTreeMap<_, _> = view.features.files.report().files().collect();
     by_path.into_iter().flat_map(|(path, file)| {
         let problem =
             move |what: &String| Problem::new(Code::FileContents, what, remedy::file_warning()).of(&path);
@@ -187,7 +188,7 @@ fn of_kept(file: &FileReport) -> Option<Problem> {
 }
 
 /// The files whose values may be outdated, with the time since which that is so, and the reason.
-fn unfollowed(view: View<'_>, now: Instant) -> SortedMap<String, (Instant, kv::Error)> {
+fn unfollowed(view: View<'_>, now: Instant) -> BTreeMap<String, (Instant, kv::Error)> {
     // A watch that no replica serves does not fail.
     let silence =
         view.features.store.report().link.and_then(Link::answered_at).map(|at| (at, kv::Error::Unreachable));

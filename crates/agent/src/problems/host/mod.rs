@@ -24,11 +24,11 @@ use crate::problems::{connectivity, duties, instances, keyless, sites, store, vo
 use crate::records::View;
 use crate::records::local_state::{OLD_KEY, has_old_key};
 use crate::text::escape;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::member::{MemberHead, PeerKind};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// All problems of this host.
 pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
@@ -45,7 +45,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(mounts::problems(view.features.files.report()));
     all.extend(backends::problems(view, cx));
     all.extend(of_handlers(view, now));
-    all.stable_sort_by_key(|problem| (problem.row().kind, problem.subject()));
+    all.sort_by_cached_key(|problem| (problem.row().kind, problem.subject()));
 
     all.extend(connectivity::problems(view, cx));
     all.extend(tls::problems(&view.local.tls, now));
@@ -155,7 +155,7 @@ fn forgotten_drain(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
 /// Hosts without a common key. That is critical only if it keeps a member out, or this agent. Any other sender was removed,
 /// or never belonged here, and must not be able to raise an alert.
 fn of_key_mismatches(cx: &Cx<'_>) -> Vec<Problem> {
-    let strangers: SortedSet<IpAddr> = cx.node.strangers().collect();
+    let strangers: BTreeSet<IpAddr> = cx.node.strangers().collect();
     if strangers.is_empty() {
         return Vec::new();
     }
@@ -164,7 +164,7 @@ fn of_key_mismatches(cx: &Cx<'_>) -> Vec<Problem> {
         .filter(|member| {
             !matches!(Presence::of_member(*member, cx.node), Presence::Running | Presence::Left)
         });
-    let missed: SortedMap<IpAddr, Text> =
+    let missed: BTreeMap<IpAddr, Text> =
         missed.map(|member| (member.addr.ip().to_canonical(), member.name.into())).collect();
     let (members, others): (Vec<IpAddr>, Vec<IpAddr>) =
         cx.node.strangers().partition(|ip| cx.stale.is_some() || missed.contains_key(ip));

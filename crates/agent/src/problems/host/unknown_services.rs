@@ -1,6 +1,8 @@
 //! The services that this host's templates read although no host offers them. [`services`](crate::problems::cluster::services) reports those
 //! without which a file has lost its instances.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::cx::Cx;
 use crate::limits::REPORT_PROBLEMS;
 use crate::model::problem::{Code, Dependency, Problem, listed};
@@ -8,7 +10,6 @@ use crate::model::remedy;
 use crate::records::View;
 use crate::text::suggest::is_typing_error;
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The example templates of releases before 0.8 read this service, and most of their copies never use it.
 const UNUSED_IN_EXAMPLES: &str = "api";
@@ -22,13 +23,13 @@ pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let files = view.features.files.report();
 
     // Each name is compared with all services, so it is looked at only once, and their number is bounded.
-    let mut readers = SortedMap::<&str, Vec<&str>>::new();
+    let mut readers = BTreeMap::<&str, Vec<&str>>::new();
     for (path, name) in files.unknown_services() {
         readers.entry(name).or_default().push(path);
     }
 
-    let mut misspelled = SortedMap::<&str, Vec<(&str, &str)>>::new();
-    let mut others = SortedSet::new();
+    let mut misspelled = BTreeMap::<&str, Vec<(&str, &str)>>::new();
+    let mut others = BTreeSet::new();
     for (name, paths) in readers.into_iter().take(REPORT_PROBLEMS) {
         let similar = similar_services(name, cx);
         for path in paths {

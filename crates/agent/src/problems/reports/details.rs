@@ -1,5 +1,7 @@
 //! One line about each check, service, file and duty of this host, for `info` and for `status NODE`.
 
+use std::collections::BTreeMap;
+
 use crate::config::entry::check::{CheckRule, Method};
 use crate::features::duties::LeaseState;
 use crate::features::files::{FileState, summary};
@@ -8,10 +10,9 @@ use crate::records::View;
 use crate::text::escape;
 use crate::text::time::time_text;
 use villein_core::gotext::duration;
-use villein_sorted::SortedMap;
 
 /// Lines by the name or path of what they describe.
-pub(crate) type Lines = SortedMap<String, String>;
+pub(crate) type Lines = BTreeMap<String, String>;
 
 // `stats` carries only text, so the beginnings of the lines about failures are part of the protocol.
 const FAILS: &str = "fails";

@@ -1,5 +1,7 @@
 //! The reports of all other agents, as of one round of questions.
 
+use std::collections::BTreeMap;
+
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::features::duties::Summary;
@@ -8,7 +10,6 @@ use crate::problems::cluster::outages::ReportedOutages;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_rpc::voters::Voters;
-use villein_sorted::SortedMap;
 
 /// The answers of all other agents.
 #[derive(Debug)]
@@ -17,7 +18,7 @@ pub(crate) struct Gathered {
     pub(crate) at: Instant,
     /// Times of day at which they were asked, and at which the last one came.
     pub(crate) window: (i64, i64),
-    pub(crate) reports: SortedMap<Text, Result<HostReport, NoAnswer>>,
+    pub(crate) reports: BTreeMap<Text, Result<HostReport, NoAnswer>>,
     pub(crate) summary: Summary,
     pub(crate) outages: ReportedOutages,
     /// What the question to the store's leader has shown.
@@ -26,7 +27,7 @@ pub(crate) struct Gathered {
 
 /// This host and those that have answered, by their releases, the oldest first.
 pub(crate) fn releases<'a>(gathered: Option<&'a Gathered>, cx: &Cx<'_>) -> Vec<(&'a str, Vec<Text>)> {
-    let mut releases: SortedMap<&str, Vec<Text>> =
+    let mut releases: BTreeMap<&str, Vec<Text>> =
         [(env!("CARGO_PKG_VERSION"), vec![cx.node.name().into()])].into();
     for (name, report) in gathered.into_iter().flat_map(|gathered| &gathered.reports) {
         if let Ok(report) = report {

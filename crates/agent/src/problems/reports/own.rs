@@ -19,7 +19,6 @@ use crate::problems::cluster::services::Services;
 use crate::problems::{host, sites};
 use crate::records::View;
 use villein_core::member::Member;
-use villein_sorted::StableSort;
 
 impl HostReport {
     /// The report of this host.
@@ -76,7 +75,7 @@ impl HostReport {
     }
 
     fn bounded(mut self) -> HostReport {
-        self.problems.stable_sort_by_key(|finding| finding.severity);
+        self.problems.sort_by_key(|finding| finding.severity);
         self.problems.truncate(REPORT_PROBLEMS);
         self.problems.iter_mut().for_each(Problem::truncate);
 

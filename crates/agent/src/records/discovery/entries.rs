@@ -7,9 +7,9 @@ use crate::model::service::changes::Change;
 use crate::model::service::check_state::CheckState;
 use crate::model::service::{Instance, State};
 use crate::model::tags::is_reserved;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Debug, Default)]
@@ -17,9 +17,9 @@ pub(crate) struct Entries {
     /// The index of everything that has not changed since the first request.
     pub(super) first: u64,
     /// By host, and by the fingerprint of a [`Part`].
-    hosts: SortedMap<Text, Arc<SortedMap<u64, u64>>>,
+    hosts: BTreeMap<Text, Arc<BTreeMap<u64, u64>>>,
     /// The checks of this host with their indexes, by the ID of their instance.
-    own: Arc<SortedMap<String, Vec<(CheckState, u64)>>>,
+    own: Arc<BTreeMap<String, Vec<(CheckState, u64)>>>,
 }
 
 /// An entry that belongs to a host. Instances are named by their IDs.
@@ -110,7 +110,7 @@ impl Entries {
 
     /// The services that have other checks now. The states of one instance follow each other.
     pub(super) fn differing<'a>(&'a self, states: &'a [CheckState]) -> Vec<&'a str> {
-        let now: SortedMap<_, _> = states
+        let now: BTreeMap<_, _> = states
             .chunk_by(|one, other| one.instance == other.instance)
             .map(|all| (&all[0].instance, all))
             .collect();
@@ -122,7 +122,7 @@ impl Entries {
     }
 
     pub(super) fn on_checks(&mut self, states: Vec<CheckState>, index: u64) {
-        let mut own = SortedMap::<_, Vec<_>>::new();
+        let mut own = BTreeMap::<_, Vec<_>>::new();
         for state in states {
             own.entry(state.instance.clone())
                 .or_default()

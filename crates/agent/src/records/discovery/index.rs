@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Indexes per second, and the last second that counts. They stay below 10^14, because Lua prints only 14 digits.
 const PER_SECOND: u64 = 10_000;
@@ -50,9 +49,9 @@ pub(crate) struct Index {
     floor: u64,
     indexes: BTreeMap<Topic, u64>,
     /// The number of hosts of each service that has any.
-    hosts: SortedMap<Topic, usize>,
+    hosts: BTreeMap<Topic, usize>,
     /// The names of members that have capitals, each after its lower case. Consul finds a node in any case.
-    capitalised: SortedSet<(Text, Text)>,
+    capitalised: BTreeSet<(Text, Text)>,
     /// The earliest time at which watchers are woken again.
     next_wake: Instant,
     changed: Changed,
@@ -74,8 +73,8 @@ impl Index {
                 % (PER_SECOND * 9 / 10),
             floor: 0,
             indexes: BTreeMap::new(),
-            hosts: SortedMap::new(),
-            capitalised: SortedSet::new(),
+            hosts: BTreeMap::new(),
+            capitalised: BTreeSet::new(),
             next_wake: Instant::ORIGIN,
             changed: Changed::default(),
             entries: Entries::default(),
@@ -207,12 +206,12 @@ impl Index {
     }
 }
 
-fn host_counts(cx: &Cx<'_>) -> SortedMap<Topic, usize> {
+fn host_counts(cx: &Cx<'_>) -> BTreeMap<Topic, usize> {
     let offered = cx.services.host_counts().into_iter().filter(|(_, hosts)| *hosts > 0);
     offered.map(|(name, hosts)| (Topic::service(&String::from_utf8_lossy(name)), hosts)).collect()
 }
 
-fn capitalised(cx: &Cx<'_>) -> SortedSet<(Text, Text)> {
+fn capitalised(cx: &Cx<'_>) -> BTreeSet<(Text, Text)> {
     let listed = MemberHead::all(cx.node).filter(|member| member.status != Status::Left);
     listed.filter_map(|member| capitalised_key(member.name)).collect()
 }
@@ -236,7 +235,7 @@ mod tests {
 
         index.on_change(&Change::new(&name, None, Some(&host)), 0);
         assert_eq!([index.with_capitals(b"wEB1"), index.with_capitals(b"web")], [Some(&name), None]);
-        assert_eq!(index.hosts, SortedMap::from([(Topic::service("web"), 1)]));
+        assert_eq!(index.hosts, BTreeMap::from([(Topic::service("web"), 1)]));
 
         index.on_change(&Change::new(&name, Some(&host), None), 0);
         assert!(index.with_capitals(b"web1").is_none() && index.hosts.is_empty());

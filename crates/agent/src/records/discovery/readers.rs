@@ -8,18 +8,18 @@ use crate::cx::Cx;
 use crate::cx::faults::ReaderKind;
 use crate::limits::{DRAIN_READERS, READER_RECENT, READER_RETURN, READER_SLACK, READERS};
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct Readers {
-    all: SortedMap<Subscription, Reader>,
+    all: BTreeMap<Subscription, Reader>,
     /// The open connections over which a reader has asked, and whether a query is blocked on each.
-    open: SortedMap<u64, bool>,
+    open: BTreeMap<u64, bool>,
     /// The clients that wait for any change, by their connections. After one, Traefik reads its services again.
-    followers: SortedMap<u64, Client>,
+    followers: BTreeMap<u64, Client>,
     /// Requests that were not tracked because there were too many readers.
     pub(crate) untracked: u64,
 }
@@ -61,7 +61,7 @@ struct Reader {
 /// How far the readers of some services have followed a change.
 #[derive(Debug)]
 pub(crate) struct Progress<'a> {
-    pub(crate) behind: SortedSet<&'a Client>,
+    pub(crate) behind: BTreeSet<&'a Client>,
     /// When a poller has last fetched a change.
     pub(crate) polled_at: Option<Instant>,
 }
@@ -178,7 +178,7 @@ impl Readers {
     ) -> Progress<'_> {
         let is_meant = |topic: &Topic| *topic == Topic::All || service.is_none_or(|service| service == topic);
         let (followers, mut progress) =
-            (self.followers(now), Progress { behind: SortedSet::new(), polled_at: None });
+            (self.followers(now), Progress { behind: BTreeSet::new(), polled_at: None });
         for (subscription, reader) in
             self.all.iter().filter(|(subscription, _)| is_meant(&subscription.topic))
         {
@@ -195,7 +195,7 @@ impl Readers {
     }
 
     /// The clients that watch everything, including those that are between two queries.
-    fn followers(&self, now: Instant) -> SortedSet<Client> {
+    fn followers(&self, now: Instant) -> BTreeSet<Client> {
         let of_all = self.all.iter().rev().take_while(|(subscription, _)| subscription.topic == Topic::All);
         let recent = of_all.filter(|(subscription, reader)| {
             subscription.is_watch && reader.is_open(&self.open) && now.since(reader.at) < READER_RECENT
@@ -225,15 +225,15 @@ impl Reader {
         Reader { conn: None, fetched: 0, at: now, interval: None, news_at: now, behind_since: None }
     }
 
-    fn is_open(&self, open: &SortedMap<u64, bool>) -> bool {
+    fn is_open(&self, open: &BTreeMap<u64, bool>) -> bool {
         self.conn.is_some_and(|conn| open.contains_key(&conn))
     }
 
     fn is_expected(
         &self,
         subscription: &Subscription,
-        open: &SortedMap<u64, bool>,
-        followers: &SortedSet<Client>,
+        open: &BTreeMap<u64, bool>,
+        followers: &BTreeSet<Client>,
         now: Instant,
     ) -> bool {
         let patience = match self.interval {

@@ -7,8 +7,8 @@ use crate::limits::TEMPLATE_STEPS;
 use crate::model::host::Host;
 use crate::render::record::set_identity;
 use crate::render::revision::{self, Revision};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use villein_sorted::SortedSet;
 use villein_template::value::{Enumerator, Object};
 use villein_template::{Cause, Fault, Reads, Value, Values};
 
@@ -33,7 +33,7 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
     if let Some(fault) = compiled.undefined(&VARIABLES) {
         return Err(template.describe(&fault));
     }
-    let mut remarks = template.warnings(&compiled, &SortedSet::new());
+    let mut remarks = template.warnings(&compiled, &BTreeSet::new());
     let lookups = Arc::new(Values::default());
     match compiled.fill(&made_up_values(&made_up_scope(&lookups)), TEMPLATE_STEPS) {
         Ok(_) | Err(Fault { cause: Cause::Value, .. })

@@ -17,10 +17,9 @@ use crate::model::host::Host;
 use crate::model::service::{self, Health, SERVICES, ServiceName};
 use crate::text::suggest::nearest;
 use crate::text::{encoding, escape};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-use villein_sorted::{SortedMap, SortedSet};
 use villein_template::{
     Cause, FUNCTIONS, Fault, Reads, Value, Values, context, recorded_lists, recorded_variables,
 };
@@ -91,8 +90,8 @@ impl Template {
     }
 
     /// The services that its text names, as in `services.web`, in lower case.
-    pub(crate) fn named_services(&self) -> SortedSet<String> {
-        let Ok(compiled) = self.compile() else { return SortedSet::new() };
+    pub(crate) fn named_services(&self) -> BTreeSet<String> {
+        let Ok(compiled) = self.compile() else { return BTreeSet::new() };
         let keys = SERVICE_LISTS.iter().flat_map(|variable| compiled.keys_of(variable));
         keys.map(|(name, _)| name.to_ascii_lowercase()).collect()
     }
@@ -112,7 +111,7 @@ impl Template {
     }
 
     /// Warnings about the text that hold for any members with these services.
-    fn warnings(&self, compiled: &villein_template::Template, offered: &SortedSet<&str>) -> Vec<String> {
+    fn warnings(&self, compiled: &villein_template::Template, offered: &BTreeSet<&str>) -> Vec<String> {
         let unknown = compiled.unknown().into_iter().map(|fault| self.describe(&fault));
         let names = SERVICE_LISTS.into_iter().flat_map(|variable| compiled.keys_of(variable));
         let is_offered = |name: &str| offered.iter().any(|known| ServiceName(known).is(name));
@@ -207,7 +206,7 @@ type Seen<'a> = (List<'a>, Value);
 struct Scope<'a> {
     me: Value,
     /// Names of the services that have an instance, in any state.
-    offered: SortedSet<&'a str>,
+    offered: BTreeSet<&'a str>,
     /// The leaders of each duty.
     leaders: BTreeMap<String, Vec<Value>>,
     /// The list of a service that nobody offers, and of a duty without a leader.
@@ -219,7 +218,7 @@ struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
-    fn new(me: &Host, offered: SortedSet<&'a str>, extras: &Extras) -> Scope<'a> {
+    fn new(me: &Host, offered: BTreeSet<&'a str>, extras: &Extras) -> Scope<'a> {
         let mut leaders = BTreeMap::<String, Vec<Value>>::new();
         for (duty, host) in &extras.leaders {
             if !host.has_control_characters() && host.ip().is_some() {
@@ -280,7 +279,7 @@ pub(super) fn render_with(
     me: &Host,
 ) -> Result<Contents, String> {
     let mut compiled = template.compile()?;
-    let mut lists = SortedMap::<_, Vec<&Host>>::new();
+    let mut lists = BTreeMap::<_, Vec<&Host>>::new();
     for (name, host) in services {
         ServiceName(name.as_str()).entry(&mut lists).push(host);
     }
@@ -309,7 +308,7 @@ pub(super) fn render_with(
     let (kept, all): (Vec<_>, Vec<Seen<'_>>) =
         kept.into_iter().map(|(entry, value)| (entry, (entry.0, value))).unzip();
     let (filled, failed) = fill(template, &mut compiled, &all, (&scope, extras))?;
-    let mut lengths = SortedMap::<List<'_>, usize>::new();
+    let mut lengths = BTreeMap::<List<'_>, usize>::new();
     for (list, _) in &all {
         *lengths.entry(*list).or_default() += 1;
     }
@@ -379,7 +378,7 @@ fn hide_values(mut result: Result<blame::Outcome, Fault>, extras: &Extras) -> Re
 
 /// The entries of `all_instances`, with one spelling for each service.
 fn all_instances(all: &[AnyInstance]) -> impl Iterator<Item = ((List<'_>, &Host), Value)> {
-    let mut lists = SortedMap::<_, Vec<&AnyInstance>>::new();
+    let mut lists = BTreeMap::<_, Vec<&AnyInstance>>::new();
     for one in all {
         ServiceName(one.service.as_str()).entry(&mut lists).push(one);
     }

@@ -3,6 +3,7 @@
 use super::script::{Machine as Scripted, Script};
 use super::{owner, without_time};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
@@ -19,7 +20,6 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_sim::agents::world::{Host, World};
-use villein_sorted::SortedMap;
 
 /// Client connection that [`Cluster::join`] uses.
 const JOINER: u64 = 9999;
@@ -92,7 +92,7 @@ impl Cluster {
     }
 
     /// Starts an agent on a host with these files.
-    pub(crate) fn start_with(&mut self, config: Settings, files: SortedMap<String, Text>) -> usize {
+    pub(crate) fn start_with(&mut self, config: Settings, files: BTreeMap<String, Text>) -> usize {
         let place = self.add(config, Snapshot::default());
         self.hosts[place].files = files;
         self.begin(place);

@@ -2,11 +2,12 @@
 //!
 //! Words in the file decide what it does: it keeps its old file for `REJECT`, and dies of `CRASH`. Its check fails for `INVALID`.
 
+use std::collections::BTreeMap;
+
 use villein_agent::io::{Action, ChildId, ChildStatus, Kill};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_sim::agents::world::Message;
-use villein_sorted::SortedMap;
 
 pub(crate) const PORT: u16 = 7390;
 
@@ -40,7 +41,7 @@ impl Proxy {
     pub(super) fn perform(
         &mut self,
         action: Action<'_>,
-        files: &SortedMap<String, Text>,
+        files: &BTreeMap<String, Text>,
         now: Instant,
     ) -> Option<Option<Message>> {
         if let Some((_, contents)) = self.loading.take_if(|(ready, _)| *ready <= now) {

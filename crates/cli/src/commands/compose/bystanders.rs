@@ -2,12 +2,12 @@
 //!
 //! Invariant: a run that ends by itself, even with a failure, ends the marked drains of the project's instances.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use villein_agent::model::service::Health;
-use villein_sorted::SortedSet;
 
 use super::container::{Container, listed};
 use super::instance::LocalInstance;
@@ -21,7 +21,7 @@ const NEXT_CHECK: Duration = Duration::from_secs(15);
 
 impl<W: Write> Rollout<'_, W> {
     /// Drains the healthy instances of these services, where other instances can take their requests.
-    pub(super) fn drain_dependents(&mut self, names: &SortedSet<&str>) -> Outcome {
+    pub(super) fn drain_dependents(&mut self, names: &BTreeSet<&str>) -> Outcome {
         let mut has_drained = false;
         for &name in names {
             let own = self.look(name)?;
@@ -86,7 +86,7 @@ impl<W: Write> Rollout<'_, W> {
             || acting.find(|step| !is_dependency(step)).is_some_and(|step| step.name == name && step.renews())
     }
 
-    fn restart_stale(&mut self, names: &SortedSet<&str>) -> Outcome {
+    fn restart_stale(&mut self, names: &BTreeSet<&str>) -> Outcome {
         let definition = self.definition;
         for name in definition.in_order().into_iter().filter(|name| names.contains(name)) {
             if !definition.services[name].depends_on.values().any(|how| how.restart) {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
-use villein_sorted::StableSort;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -178,7 +177,7 @@ impl Definition {
             (self.services.keys().map(String::as_str).collect::<Vec<_>>(), Vec::new());
         let early =
             self.with_dependencies(waiting.iter().copied().filter(|name| self.is_job(name)).collect());
-        waiting.stable_sort_by_key(|name| !early.contains(name));
+        waiting.sort_by_cached_key(|name| !early.contains(name));
         while !waiting.is_empty() {
             let is_ready = |name: &&str| !self.dependencies(name).any(|(other, _)| waiting.contains(&other));
             let next = waiting.iter().position(is_ready).unwrap_or(0);

@@ -3,7 +3,7 @@
 //! A new container has a new address, and a program such as nginx resolves a name only once. A restart may change an address
 //! too, so restarts are passed on. Invariant: whether a restart is due follows from the containers, so a second run finds it.
 
-use villein_sorted::SortedSet;
+use std::collections::BTreeSet;
 
 use super::container::Container;
 use super::definition::{Definition, Dependency};
@@ -11,29 +11,29 @@ use super::planner::{Action, Planner, Step};
 
 impl Definition {
     /// The services that depend on this one, also through others.
-    pub(super) fn dependents(&self, name: &str) -> SortedSet<&str> {
+    pub(super) fn dependents(&self, name: &str) -> BTreeSet<&str> {
         self.dependents_by(name, |_, _| true)
     }
 
     /// The services that restart when this one has new containers. Nobody calls a job, so it has none.
-    pub(super) fn restarted_with(&self, name: &str) -> SortedSet<&str> {
+    pub(super) fn restarted_with(&self, name: &str) -> BTreeSet<&str> {
         self.dependents_by(name, |dependent, how| {
             how.restart && !self.is_job(name) && !self.is_job(dependent)
         })
     }
 
     /// The services that may fail from when a step stops its old containers.
-    pub(super) fn interrupted_by(&self, step: &Step<'_>) -> SortedSet<&str> {
+    pub(super) fn interrupted_by(&self, step: &Step<'_>) -> BTreeSet<&str> {
         match step.action {
             Action::Recreate if step.plan.current.is_empty() => self.dependents(step.name),
             Action::Recreate | Action::Replace if step.renews() => {
                 self.with_dependents(self.restarted_with(step.name))
             }
-            _ => SortedSet::new(),
+            _ => BTreeSet::new(),
         }
     }
 
-    pub(super) fn with_dependents<'a>(&'a self, names: SortedSet<&'a str>) -> SortedSet<&'a str> {
+    pub(super) fn with_dependents<'a>(&'a self, names: BTreeSet<&'a str>) -> BTreeSet<&'a str> {
         names.into_iter().flat_map(|name| self.dependents(name).into_iter().chain([name])).collect()
     }
 
@@ -44,8 +44,8 @@ impl Definition {
             && self.restarted_with(dependency).contains(container.service())
     }
 
-    fn dependents_by(&self, name: &str, counts: impl Fn(&str, &Dependency) -> bool) -> SortedSet<&str> {
-        let mut found = SortedSet::new();
+    fn dependents_by(&self, name: &str, counts: impl Fn(&str, &Dependency) -> bool) -> BTreeSet<&str> {
+        let mut found = BTreeSet::new();
         let mut waiting = vec![name];
         while let Some(next) = waiting.pop() {
             for (dependent, service) in &self.services {
@@ -64,7 +64,7 @@ impl Planner<'_, '_> {
     pub(super) fn dependent_notes(&self, steps: &[Step<'_>]) -> Vec<(String, String)> {
         let definition = self.definition;
         let is_renewed = |name: &str| steps.iter().any(|step| step.name == name && step.renews());
-        let mut restarted = SortedSet::new();
+        let mut restarted = BTreeSet::new();
         let mut notes = Vec::new();
 
         for name in definition.in_order().into_iter().filter(|name| !definition.is_job(name)) {

@@ -10,7 +10,6 @@ use villein_agent::model::problem::listed;
 use villein_agent::model::service::Instance;
 use villein_agent::model::traefik::{Conflict, Routing};
 use villein_agent::text::compose::DryRun;
-use villein_sorted::SortedSet;
 
 use super::agent::Agent;
 use super::container::Container;
@@ -53,7 +52,7 @@ pub(super) struct Step<'a> {
     pub(super) may_fail: bool,
     is_outdated: bool,
     /// Its networks and volumes that Compose would recreate.
-    changed: SortedSet<String>,
+    changed: BTreeSet<String>,
     pub(super) preview: Preview,
 }
 
@@ -96,7 +95,7 @@ impl<'a> Planner<'a, '_> {
         let wanted: Vec<_> = names.iter().copied().filter(|name| self.is_wanted(name)).collect();
 
         // Services may share an image, so all images are fetched before any container is compared.
-        let mut fetched = SortedSet::new();
+        let mut fetched = BTreeSet::new();
         for name in names.iter().filter(|name| wanted.contains(name) || self.is_built_by_up(name)) {
             self.fetch_image(name, &mut fetched)?;
         }
@@ -240,7 +239,7 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// Pulls or builds the image of a service where `up` would, unless it is among the `fetched` ones.
-    fn fetch_image(&self, user: &'a str, fetched: &mut SortedSet<&'a str>) -> Outcome {
+    fn fetch_image(&self, user: &'a str, fetched: &mut BTreeSet<&'a str>) -> Outcome {
         let name = self.definition.source_of_image(user);
         // With the wrong files, even a build could replace an image that is in use.
         if self.own(user).iter().any(|one| self.files.lacking_for(one).is_some()) || !fetched.insert(name) {

@@ -1,6 +1,7 @@
 //! Runs `docker compose` for one project, with the user's options. Only Compose reads the user's files.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{File, TryLockError};
 use std::os::unix::ffi::OsStrExt;
@@ -15,7 +16,6 @@ use villein_agent::text::compose::{DryRun, warnings};
 use villein_host::fs::path::Dir;
 use villein_rpc::Text;
 use villein_rpc::system::os_words;
-use villein_sorted::SortedSet;
 
 use super::definition::Definition;
 use super::docker::{self, decode};
@@ -33,7 +33,7 @@ pub(super) struct Project<'a> {
     /// Where Compose runs. It differs only with `-project-directory`.
     current_dir: PathBuf,
     /// What Compose has warned of while it read the project, and in dry runs.
-    warnings: RefCell<SortedSet<String>>,
+    warnings: RefCell<BTreeSet<String>>,
     args: &'a ComposeArgs,
     program: &'static [&'static str],
     _lock: File,
@@ -104,7 +104,7 @@ impl Project<'_> {
         Ok(resolve(self.command().env(variable, "1"))?.0)
     }
 
-    pub(super) fn warnings(&self) -> SortedSet<String> {
+    pub(super) fn warnings(&self) -> BTreeSet<String> {
         self.warnings.borrow().clone()
     }
 

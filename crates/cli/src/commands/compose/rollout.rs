@@ -2,10 +2,10 @@
 //!
 //! Invariant: a container is stopped only once its drain is confirmed. One that is replaced also waits until the new ones are in service.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_sorted::{SortedSet, StableSort};
 
 use jiff::Timestamp;
 use villein_agent::model::service::Health;
@@ -38,9 +38,9 @@ pub(super) struct Rollout<'a, W> {
     /// The host's instances that were healthy then, or drained by an interrupted run.
     pub(super) serving_before: Vec<LocalInstance>,
     /// The IDs of the dependents' instances whose drains this run has confirmed.
-    pub(super) drained: SortedSet<String>,
+    pub(super) drained: BTreeSet<String>,
     /// The notes that have been printed.
-    notes: SortedSet<String>,
+    notes: BTreeSet<String>,
     began: Timestamp,
     interruption: Interruption,
     pub(super) out: W,
@@ -86,7 +86,7 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
     forced::recall(&definition.name, &mut containers)?;
 
     // An unset variable may also spoil a build, or be the reason why the planner fails.
-    let mut warnings = Warnings { args, definition, printed: SortedSet::new() };
+    let mut warnings = Warnings { args, definition, printed: BTreeSet::new() };
     warnings.print(&project, &containers)?;
 
     let (files, catalog) = (project.files()?, agent.catalog()?);
@@ -120,8 +120,8 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
         containers,
         running_before: running,
         serving_before,
-        drained: SortedSet::new(),
-        notes: SortedSet::new(),
+        drained: BTreeSet::new(),
+        notes: BTreeSet::new(),
         began: Timestamp::now(),
         out: Output { inner: out, interruption: interruption.clone() },
         interruption,
@@ -490,7 +490,7 @@ impl<W: Write> Rollout<'_, W> {
         let mut instances = self.agent.instances()?;
         instances.retain(|one| one.is_of(containers));
         // The drain of a container's first instance covers its further ports, so it has to end first.
-        instances.stable_sort_by(|one, other| one.id.cmp(&other.id));
+        instances.sort_by(|one, other| one.id.cmp(&other.id));
         Ok(instances)
     }
 

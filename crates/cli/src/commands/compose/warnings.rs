@@ -2,9 +2,10 @@
 //!
 //! Invariant: it prints no value of a variable, because that may be a secret.
 
+use std::collections::BTreeSet;
+
 use villein_agent::text::compose::unset_variable;
 use villein_agent::text::escape;
-use villein_sorted::SortedSet;
 
 use super::container::Container;
 use super::definition::Definition;
@@ -16,7 +17,7 @@ use crate::commands::{Outcome, warn};
 pub(super) struct Warnings<'a> {
     pub(super) args: &'a ComposeArgs,
     pub(super) definition: &'a Definition,
-    pub(super) printed: SortedSet<String>,
+    pub(super) printed: BTreeSet<String>,
 }
 
 impl Warnings<'_> {

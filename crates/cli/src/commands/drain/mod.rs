@@ -7,7 +7,6 @@ use std::io::{self, IsTerminal, Write};
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_sorted::StableSort;
 
 use villein_agent::client::drain::{self, Answer, DrainClient, Order, Step, Target};
 use villein_agent::model::drain::{DrainReason, FINAL_PAUSE};
@@ -283,7 +282,7 @@ fn warn_of_unasked(failed: &[Text], left: &[Text], unsupported: &[Text]) {
         (unsupported, "Note: not confirmed by members that run Serf, an old Villein or no agent"),
     ] {
         let mut names: Vec<_> = members.iter().map(|name| escape::line(name)).collect();
-        names.stable_sort();
+        names.sort();
         if !names.is_empty() {
             warn(&format!("{heading}: {}. A load balancer there may still send traffic.", names.join(", ")));
         }

@@ -5,7 +5,6 @@
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
-use villein_sorted::StableSort;
 
 use serde::Serialize;
 use villein_agent::client::exec::{Targets, natural_order};
@@ -151,9 +150,9 @@ impl Printer {
     ) -> io::Result<u8> {
         let mut groups = std::mem::take(&mut self.groups);
         for group in &mut groups {
-            group.names.stable_sort_by_key(natural_order);
+            group.names.sort_by_cached_key(natural_order);
         }
-        groups.stable_sort_by_key(|group| (rank(&group.end), group.names.first().map(natural_order)));
+        groups.sort_by_cached_key(|group| (rank(&group.end), group.names.first().map(natural_order)));
         let has_left = !left.is_empty();
         let lists = [
             ("no answer", "lost", Some(Colour::Bad), &who.missing[..]),

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 use villein_agent::model::out_of_service::{self, OutOfService};
-use villein_sorted::StableSort;
 
 use unicode_width::UnicodeWidthStr;
 use villein_agent::render::members;
@@ -49,7 +48,7 @@ impl Screen {
     pub(super) fn table(self, members: &[Member], gone: &Gone, room: Option<usize>) -> String {
         let mut members: Vec<&Member> = members.iter().collect();
         if !self.is_classic || room.is_some() {
-            members.stable_sort_by_key(|member| urgency(member).0);
+            members.sort_by_cached_key(|member| urgency(member).0);
         }
         let rest = members.split_off(members.len().min(room.unwrap_or(usize::MAX)));
         let more = if rest.is_empty() { String::new() } else { format!("\nand {} more", rest.len()) };

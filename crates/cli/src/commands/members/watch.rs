@@ -5,7 +5,6 @@
 use std::io::Write;
 use std::thread;
 use std::time::Duration;
-use villein_sorted::StableSort;
 
 use villein_agent::text::time::time_text;
 use villein_rpc::Client;
@@ -82,7 +81,7 @@ pub(super) fn run(args: &MembersArgs, screen: Option<Screen>, out: &mut impl Wri
 
 fn sorted(listing: &Listing) -> Vec<villein_rpc::response::Member> {
     let mut members = listing.members.clone();
-    members.stable_sort_by(|one, other| one.name.cmp(&other.name));
+    members.sort_by(|one, other| one.name.cmp(&other.name));
     members
 }
 

@@ -4,7 +4,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use villein_sorted::StableSort;
 
 use villein_agent::model::problem::listed;
 use villein_agent::model::status_items::service_counts;
@@ -63,7 +62,7 @@ fn problems(all: &[StatusFault]) -> Vec<StatusFault> {
     let quota = (2..=PROBLEM_LINES).rfind(|quota| lines(*quota) <= PROBLEM_LINES).unwrap_or(2);
     let mut shown = Vec::new();
     for mut group in groups.into_values() {
-        group.stable_sort_by_key(|fault| Reverse(fault.hosts.len()));
+        group.sort_by_key(|fault| Reverse(fault.hosts.len()));
         let (first, rest) = group.split_at(if group.len() > quota { quota - 1 } else { group.len() });
         shown.extend(first.iter().copied().cloned());
         shown.extend(rest.first().map(|next| StatusFault {
@@ -90,7 +89,7 @@ pub(super) fn services(items: &[StatusItem]) -> Option<Vec<String>> {
     let counted =
         |item| service_counts(item).map(|(healthy, total)| (u64::from(healthy), u64::from(total), item));
     let mut all: Vec<(u64, u64, &StatusItem)> = items.iter().map(counted).collect::<Option<_>>()?;
-    all.stable_sort_by_key(|&(healthy, total, _)| {
+    all.sort_by_cached_key(|&(healthy, total, _)| {
         ((healthy << 32) / total.max(1), Reverse(total.saturating_sub(healthy)))
     });
     if all.len() <= SERVICES {

@@ -2,6 +2,8 @@
 //!
 //! Invariant: the length of the text does not grow with the service.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::{Value, json};
 use villein_agent::model::drain::DrainReason;
 use villein_agent::model::problem::listed;
@@ -13,7 +15,6 @@ use villein_agent::render::instances::{self, Reasons};
 use villein_agent::text::escape;
 use villein_rpc::response::{Account, Status, StatusFault, StatusItem, Trace};
 use villein_rpc::{Client, RpcError, Text};
-use villein_sorted::{SortedMap, SortedSet};
 
 use super::{sections, trace_json};
 use crate::commands::catalog::Catalog;
@@ -166,7 +167,7 @@ impl Explanation {
 
     /// A table of the instances that get no traffic. Instances with the same reason share a row.
     fn unavailable(&self, terminal: Terminal) -> String {
-        let mut states = SortedMap::<Health, SortedMap<&str, Vec<Text>>>::new();
+        let mut states = BTreeMap::<Health, BTreeMap<&str, Vec<Text>>>::new();
         for one in self.instances.iter().filter(|one| !one.health.gets_traffic()) {
             states.entry(one.health).or_default().entry(&one.why).or_default().push(one.place.clone());
         }
@@ -209,10 +210,10 @@ fn ask_unexplained_hosts(
     client: &mut Client,
     all: &[Instance<'_>],
     problems: &[StatusFault],
-) -> SortedMap<Text, Status> {
+) -> BTreeMap<Text, Status> {
     let reasons = Reasons::new(problems);
     let unexplained = all.iter().filter(|one| lacks_reason(**one, &reasons));
-    let hosts: SortedSet<&Text> = unexplained.map(|one| &one.host().name).collect();
+    let hosts: BTreeSet<&Text> = unexplained.map(|one| &one.host().name).collect();
 
     // A host may have been removed meanwhile, and the rest of the answer is still useful.
     let report = |host: &Text| Some((host.clone(), client.status(host.clone()).ok()?));
@@ -227,7 +228,7 @@ fn rows(
     all: &[Instance<'_>],
     reasons: &Reasons,
     cluster: &Status,
-    reports: &SortedMap<Text, Status>,
+    reports: &BTreeMap<Text, Status>,
 ) -> Vec<Row> {
     let mut rows = Vec::new();
     for &one in all {

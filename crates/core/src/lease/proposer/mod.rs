@@ -6,6 +6,8 @@
 
 mod responses;
 
+use std::collections::BTreeMap;
+
 use super::message::{Ask, Request};
 use super::request::{Hold, LeaseRequest, Round, SENDS_MAX, State};
 use super::want::{Event, Grip, Receipt, Want, WantId, Why};
@@ -14,7 +16,6 @@ use crate::limits;
 use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Ballots that are skipped when a lease of an earlier run is resumed: more than that run can have used after the last one
 /// that it reported, and few beside [`limits::BALLOTS_SAVED`].
@@ -33,7 +34,7 @@ pub(super) struct Proposer {
     run: u64,
     /// Highest ballot that was used or seen.
     highest_ballot: u64,
-    requests: SortedMap<WantId, LeaseRequest>,
+    requests: BTreeMap<WantId, LeaseRequest>,
     releases: Vec<PendingRelease>,
     rng: Rng,
 }
@@ -77,7 +78,7 @@ impl Proposer {
         Proposer {
             run: rng.u64(),
             highest_ballot: floor,
-            requests: SortedMap::new(),
+            requests: BTreeMap::new(),
             releases: Vec::new(),
             rng,
         }

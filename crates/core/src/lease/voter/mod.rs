@@ -12,6 +12,8 @@
 
 mod requests;
 
+use std::collections::BTreeMap;
+
 use super::Terms;
 use super::blank::Blank;
 use super::durable::{Durability, Durable, WRITE_RETRY};
@@ -22,7 +24,6 @@ use crate::limits;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
-use villein_sorted::SortedMap;
 
 /// Knowledge of a voter about a lease, for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +44,7 @@ pub(super) struct Votes {
     floor: u64,
     /// No higher ballot was accepted, in this run or an earlier one.
     highest_ballot: u64,
-    leases: SortedMap<Text, LeaseState>,
+    leases: BTreeMap<Text, LeaseState>,
 }
 
 /// The voter of this node.
@@ -104,7 +105,7 @@ impl Votes {
         // Any slot may still be granted to a holder that this voter has forgotten, so it outwaits the longest grant.
         let stored = past.longest.min(terms.grant(limits::LEASE_ENDS_IN));
         let abstention = stored.max(terms.grant(Duration::ZERO));
-        Votes { abstains_until: now + abstention, floor, highest_ballot: floor - 1, leases: SortedMap::new() }
+        Votes { abstains_until: now + abstention, floor, highest_ballot: floor - 1, leases: BTreeMap::new() }
     }
 
     /// Whether a voter can have written this before now.

@@ -10,8 +10,8 @@ use super::target::{Need, Target};
 use super::watches::Watches;
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Pause before a question is repeated. It grows with the time that the question has waited.
 const REPEAT_MIN: Duration = Duration::from_millis(250);
@@ -51,12 +51,12 @@ pub(crate) struct Client {
     need: Need,
     needs_leader_until: Instant,
     return_at: Instant,
-    open: SortedMap<u64, Question>,
+    open: BTreeMap<u64, Question>,
     /// Their total weight, and those that are to be sent.
     weight: usize,
-    unsent: SortedSet<u64>,
+    unsent: BTreeSet<u64>,
     /// The reads that further clients can still share.
-    new_reads: SortedMap<Read, u64>,
+    new_reads: BTreeMap<Read, u64>,
     watches: Watches,
     /// A time at which the store had a quorum, and this agent reached it.
     contact: Instant,

@@ -2,22 +2,23 @@
 //!
 //! A watch carries only an index. Invariant: a read that it wakes is then made like any other, so it is as consistent.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::limits::{PATIENCE, REQUESTS, WATCHES};
 use super::message::ListedWatch;
 use super::request::{Block, Error, Limit, Read, Scope};
 use crate::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Watches {
-    waiters: SortedMap<u64, Waiter>,
+    waiters: BTreeMap<u64, Waiter>,
     /// Their ends, and the beginnings of those that need a quorum.
-    timeouts: SortedSet<(Instant, u64)>,
-    strict: SortedSet<(Instant, u64)>,
-    scopes: SortedMap<Scope, Watch>,
+    timeouts: BTreeSet<(Instant, u64)>,
+    strict: BTreeSet<(Instant, u64)>,
+    scopes: BTreeMap<Scope, Watch>,
     /// The scopes by the number of their question, and those that need a new one.
-    numbers: SortedMap<u64, Scope>,
-    unasked: SortedSet<Scope>,
+    numbers: BTreeMap<u64, Scope>,
+    unasked: BTreeSet<Scope>,
     /// The waiters whose reads are due.
     pub(super) woken: Vec<(u64, Waiter)>,
 }
@@ -32,7 +33,7 @@ pub(super) struct Waiter {
 
 #[derive(Debug, Default)]
 struct Watch {
-    waiters: SortedSet<u64>,
+    waiters: BTreeSet<u64>,
     number: u64,
     /// The answer to the question with that number.
     index: Option<u64>,
@@ -91,7 +92,7 @@ impl Watches {
     }
 
     /// Ends the watch with this number, if there is one, and returns its waiters.
-    pub(super) fn remove_all(&mut self, number: u64) -> SortedSet<u64> {
+    pub(super) fn remove_all(&mut self, number: u64) -> BTreeSet<u64> {
         let watch = self.numbers.get(&number).and_then(|scope| self.scopes.get(scope));
         let waiters = watch.map(|watch| watch.waiters.clone()).unwrap_or_default();
         for id in &waiters {

@@ -3,6 +3,8 @@
 //! `init` and `recover` first ask all members for a report. A host reports that it runs one from before its first question on, so of
 //! two that overlap, at least one sees the other and refuses.
 
+use std::collections::BTreeMap;
+
 use super::founding::{self, Founder, Recovery};
 use super::inventory::{Conflict, Inventory, Reports, Respondent, awaits_replica, is_busy};
 use super::{Action, Cx, Link};
@@ -10,7 +12,6 @@ use crate::store::list::successor;
 use crate::store::{Body, Host, HostReport, Progress, Refusal, ReplicaId, Request, SEATS, VoterList};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Pause before a message is repeated.
 const REPEAT: Duration = Duration::from_millis(250);
@@ -67,7 +68,7 @@ pub enum Outcome {
     /// The request is committed.
     Answered(Progress),
     /// No leader has answered a [`Request::Describe`]. The agents of these hosts have, each with the replica that it runs.
-    Leaderless(SortedMap<Text, Option<ReplicaId>>),
+    Leaderless(BTreeMap<Text, Option<ReplicaId>>),
     /// No member that answers reports a divergence any more.
     Dismissed,
     Refused(Refusal),
@@ -102,7 +103,7 @@ enum Stage {
     /// Asks the leader, and the agents of all replicas too once it has had to repeat that.
     Describing {
         is_repeated: bool,
-        agents: SortedMap<Text, Option<ReplicaId>>,
+        agents: BTreeMap<Text, Option<ReplicaId>>,
     },
 }
 
@@ -196,7 +197,7 @@ impl Link {
             (_, None) if self.config.token_store.is_some() => Err(Refusal::Invited),
             (Command::Ask(_) | Command::Dismiss(_), None) => Err(Refusal::NoStore),
             (Command::Ask(Request::Describe), _) => {
-                Ok((Stage::Describing { is_repeated: false, agents: SortedMap::new() }, cx.now + DESCRIBE))
+                Ok((Stage::Describing { is_repeated: false, agents: BTreeMap::new() }, cx.now + DESCRIBE))
             }
             (Command::Ask(request @ Request::Release), _) => Ok((Stage::Asking(request), cx.now + DESCRIBE)),
             (Command::Ask(request @ Request::Reserve(_)), _) => {

@@ -1,5 +1,7 @@
 //! Derives the first list of a log from the answers of all members (store.md 3 and 4). The founder adds its own seat.
 
+use std::collections::BTreeSet;
+
 use super::inventory::{Inventory, LogCopy, Reports, awaits_replica, is_busy};
 use crate::store::{
     HostReport, ListVersion, LogId, Phase, Refusal, Role, SEATS, Seat, StaticList, Status, UnownedLog,
@@ -7,7 +9,6 @@ use crate::store::{
 };
 use crate::text::Text;
 use crate::time::Duration;
-use villein_sorted::SortedSet;
 
 /// What a recovery skips, to get past whatever the lost voters alone knew. Tokens follow the clock, in microseconds, so
 /// that is more than a year.
@@ -33,7 +34,7 @@ struct FounderRank {
 
 /// Why a recovery is needed.
 pub(super) struct Damage<'a> {
-    lost_voters: SortedSet<&'a Text>,
+    lost_voters: BTreeSet<&'a Text>,
     /// The wait of an earlier recovery that has not finished.
     earlier_wait: Duration,
 }
@@ -139,7 +140,7 @@ pub(super) fn init(store: u64, lease_time: Duration, reports: &Reports) -> Resul
     let StaticList { voters: pins, lease_time } =
         first.map_or(StaticList { voters: Vec::new(), lease_time }, |(_, list)| list.clone());
     // A host that has not answered may have a store already, or go on granting leases under its static list.
-    let silent: SortedSet<&Text> =
+    let silent: BTreeSet<&Text> =
         reports.keys().chain(&pins).filter(|name| answer(reports, name).is_none()).collect();
     if !silent.is_empty() {
         return Err(Refusal::Unreachable(silent.into_iter().cloned().collect()));
@@ -172,7 +173,7 @@ pub(super) fn assess<'a>(old: &'a VoterList, reports: &Reports) -> Result<Damage
     };
     let static_voters =
         old.pins.iter().filter(|name| old.phase == Phase::Adopting && answer(reports, name).is_none());
-    let lost: SortedSet<&Text> = old
+    let lost: BTreeSet<&Text> = old
         .seats
         .iter()
         .filter(|seat| seat.is_needed() && holder(seat).is_none())

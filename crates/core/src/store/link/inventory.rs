@@ -6,11 +6,11 @@
 use crate::store::{HostReport, LogId, LogVersion, Position, Refusal, Status, UnownedLog, are_related};
 use crate::text::Text;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_sorted::{SortedMap, StableSort};
 
 /// The members that are asked, by name.
-pub(super) type Reports = SortedMap<Text, Respondent>;
+pub(super) type Reports = BTreeMap<Text, Respondent>;
 
 #[derive(Debug)]
 pub(super) struct Respondent {
@@ -129,7 +129,7 @@ impl Inventory {
         if rivals.is_empty() {
             return None;
         }
-        rivals.stable_sort_by_key(|copy| Reverse((copy.log, copy.position)));
+        rivals.sort_by_key(|copy| Reverse((copy.log, copy.position)));
         rivals.dedup_by_key(|copy| copy.log);
 
         let newer = rivals.iter().position(|copy| copy.log == best.log).map(|at| rivals.remove(at));

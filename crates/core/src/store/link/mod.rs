@@ -34,9 +34,8 @@ use super::{
 use crate::rng::Rng;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use villein_sorted::{SortedMap, StableSort};
 
 /// Pauses before a voter sends its list to all members, after a start or a change. The last one repeats.
 const ANNOUNCEMENTS: [Duration; 3] =
@@ -164,7 +163,7 @@ pub struct Link {
     /// The file was damaged, so the host has had a store.
     is_damaged: bool,
     supervisor: Supervisor,
-    commands: SortedMap<u64, Pending>,
+    commands: BTreeMap<u64, Pending>,
     client: kv::Client,
     parts: Parts,
     announcement: Announcement,
@@ -201,7 +200,7 @@ struct Cx<'a> {
 impl Link {
     /// Starts from the contents of the file, if it exists. One that another node has written counts as missing.
     pub fn new(mut config: Config, seed: [u8; 32], file: Option<&[u8]>, now: Instant) -> Link {
-        config.static_voters.stable_sort();
+        config.static_voters.sort();
         let decoded = file.and_then(Stored::decode);
         let is_damaged = file.is_some() && decoded.is_none();
         let state = decoded
@@ -221,7 +220,7 @@ impl Link {
             save_at: now,
             is_damaged,
             supervisor: Supervisor::default(),
-            commands: SortedMap::new(),
+            commands: BTreeMap::new(),
             announcement: Announcement { due: now, pause: 0 },
             leadership: LeadershipNews::default(),
             foreign: None,

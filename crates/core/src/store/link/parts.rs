@@ -7,9 +7,7 @@ use crate::limits::NODES;
 use crate::store::kv::{Answers, Asks, limits};
 use crate::store::{Part, encode};
 use crate::text::Text;
-use std::collections::VecDeque;
-use villein_sorted::{SortedMap, SortedSet};
-
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// Upper bound of the bytes of a part's datagram beside its contents and its sender's name.
 const ENVELOPE: usize = 80;
 /// Incomplete messages that are kept. The parts of one are sent together, so few overlap.
@@ -18,7 +16,7 @@ const INCOMPLETE: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Parts {
     /// The hosts whose last questions have allowed parts.
-    takers: SortedSet<Text>,
+    takers: BTreeSet<Text>,
     last_message: u64,
     incomplete: VecDeque<Incomplete>,
 }
@@ -27,7 +25,7 @@ pub(super) struct Parts {
 struct Incomplete {
     from: Text,
     message: u64,
-    parts: SortedMap<u8, Text>,
+    parts: BTreeMap<u8, Text>,
 }
 
 impl Parts {
@@ -73,7 +71,7 @@ impl Parts {
         let at = self.incomplete.iter().position(|known| known.message == message && known.from == *from);
         let known = at.and_then(|at| self.incomplete.remove(at));
         let mut whole =
-            known.unwrap_or_else(|| Incomplete { from: from.clone(), message, parts: SortedMap::new() });
+            known.unwrap_or_else(|| Incomplete { from: from.clone(), message, parts: BTreeMap::new() });
         whole.parts.insert(index, bytes);
         if whole.parts.len() >= count.into() {
             let bytes: Vec<&[u8]> = whole.parts.values().map(Text::as_bytes).collect();

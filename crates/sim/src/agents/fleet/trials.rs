@@ -1,5 +1,7 @@
 //! The operations that are measured in a fleet. Each begins at rest.
 
+use std::collections::BTreeSet;
+
 use super::hosts::{Fleet, is_firewalled, is_healthy, put, served, zone};
 use super::{Goal, Measurement};
 use crate::agents::plan::{Operation, Step, VOTERS, name};
@@ -14,7 +16,6 @@ use villein_rpc::Request;
 use villein_rpc::kv::KvRequest;
 use villein_rpc::request::{Key, StatusOf};
 use villein_rpc::response::{Status, StatusFault};
-use villein_sorted::SortedSet;
 
 /// The key in the template of every host, and the bytes of its values.
 const CERTIFICATE: &str = "setting";
@@ -133,7 +134,7 @@ impl Fleet<'_> {
         let reply = self.call(client, &Request::Status(StatusOf::default()));
         self.world.hosts[last.index()].clock_ahead = 0;
         let Status { faults, .. } = decode(&reply?);
-        let impaired: SortedSet<String> = self.ids().filter(|id| !is_healthy(*id)).map(name).collect();
+        let impaired: BTreeSet<String> = self.ids().filter(|id| !is_healthy(*id)).map(name).collect();
         let is_expected = |fault: &StatusFault| {
             !fault.hosts.is_empty() && fault.hosts.iter().all(|host| impaired.contains(&host.to_string()))
         };

@@ -1,5 +1,7 @@
 //! The operator's commands. Each sends the requests that the command line sends, and waits as it does.
 
+use std::collections::BTreeSet;
+
 use super::{LOOK, Operator, Planted, Rule, Verdict};
 use crate::agents::plan::Operation;
 use crate::agents::site::clients::{decode, suggested_source};
@@ -12,7 +14,6 @@ use villein_rpc::request::{ForceLeave, StatusOf};
 use villein_rpc::response::{FromReply, Status};
 use villein_rpc::voters::{ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent};
 use villein_rpc::{Request, Text};
-use villein_sorted::SortedSet;
 
 /// Longest time that any command or wait may take. It is also the `-timeout` of a drain.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -342,7 +343,7 @@ impl Operator<'_> {
     }
 
     /// `villein kv import`
-    pub(super) fn import(&mut self, keys: &SortedSet<String>) -> Verdict {
+    pub(super) fn import(&mut self, keys: &BTreeSet<String>) -> Verdict {
         for key in keys.iter().skip((self.planted == Some(Planted::PartialImport)).into()) {
             self.wait(|this| Ok(this.put(key)?.err().map(|why| format!("cannot import: {why}"))))?;
         }
@@ -357,8 +358,8 @@ impl Operator<'_> {
     }
 
     /// The keys that `villein kv export` prints on this host, once it works there.
-    pub(super) fn export(&mut self, host: HostId) -> Verdict<SortedSet<String>> {
-        let mut keys = SortedSet::new();
+    pub(super) fn export(&mut self, host: HostId) -> Verdict<BTreeSet<String>> {
+        let mut keys = BTreeSet::new();
         self.wait(|this| {
             let reply =
                 this.ask_store(host, KvRequest { action: "get-tree".into(), ..KvRequest::default() })?;

@@ -18,11 +18,11 @@ use crate::host::addr;
 use crate::network::HostId;
 use crate::seed::Seed;
 use clap::ValueEnum;
+use std::collections::BTreeSet;
 use villein_core::crypto::Key;
 use villein_core::rng::Rng;
 use villein_core::store::{Stored, VoterList};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// Hosts in a cluster, and machines in a world. A machine that is removed is not used again.
 const HOSTS: usize = 7;
@@ -73,8 +73,8 @@ struct Operator<'a> {
     hosts: Vec<HostId>,
     next_machine: u32,
     /// Those that are drained, or about to leave.
-    drained: SortedSet<HostId>,
-    keys: SortedSet<String>,
+    drained: BTreeSet<HostId>,
+    keys: BTreeSet<String>,
     writes: usize,
     /// Set after a warning, or a stop without a drain, until the cluster is whole again.
     is_excused: bool,
@@ -115,8 +115,8 @@ pub(super) fn run(
         planted,
         hosts: Vec::new(),
         next_machine: 0,
-        drained: SortedSet::new(),
-        keys: SortedSet::new(),
+        drained: BTreeSet::new(),
+        keys: BTreeSet::new(),
         writes: 0,
         is_excused: true,
         led_at: Instant::ORIGIN,

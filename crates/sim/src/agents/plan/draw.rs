@@ -9,7 +9,6 @@ use crate::seed::Seed;
 use clap::ValueEnum;
 use villein_core::rng::Rng;
 use villein_core::time::Duration;
-use villein_sorted::StableSort;
 
 /// One random world in so many has the full ending. With the aimed ones, that makes a tenth.
 const FULL_ENDINGS: usize = 20;
@@ -108,7 +107,7 @@ impl Plan {
             }
             add(FIRST_STEP + at, near.host, operation);
         }
-        self.steps.stable_sort_by_key(|step| step.at);
+        self.steps.sort_by_key(|step| step.at);
         // The tightest bounds apply only after the cluster has had time to notice each operation.
         if rng.below(4) == 0 {
             self.steps.iter_mut().for_each(|step| step.at = FIRST_STEP + step.at.since(FIRST_STEP) * 3);
@@ -131,7 +130,7 @@ impl Plan {
             let operation = Operation::draw(kind, self.roles.len(), rng);
             self.steps.push(Step { number: self.steps.len() + 1, at: near.at, host, operation });
         }
-        self.steps.stable_sort_by_key(|step| step.at);
+        self.steps.sort_by_key(|step| step.at);
     }
 
     /// Gives the load balancers of a third of the worlds a watcher and a poller. They have their own randomness.
@@ -172,7 +171,7 @@ impl Plan {
                 operation,
             });
         }
-        self.steps.stable_sort_by_key(|step| step.at);
+        self.steps.sort_by_key(|step| step.at);
         self.has_instances = true;
     }
 }

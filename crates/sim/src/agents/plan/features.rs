@@ -5,7 +5,6 @@ use crate::network::HostId;
 use serde::{Deserialize, Serialize};
 use villein_core::rng::Rng;
 use villein_core::time::Duration;
-use villein_sorted::StableSort;
 
 /// The first hosts have the keys of the encrypted prefix.
 pub(in crate::agents) const KEY_HOLDERS: u32 = 2;
@@ -152,6 +151,6 @@ impl Plan {
     pub(super) fn add_step(&mut self, delay: Duration, host: HostId, operation: Operation) {
         let number = self.steps.iter().map(|step| step.number).max().unwrap_or(0) + 1;
         self.steps.push(Step { number, at: FIRST_STEP + delay, host, operation });
-        self.steps.stable_sort_by_key(|step| step.at);
+        self.steps.sort_by_key(|step| step.at);
     }
 }

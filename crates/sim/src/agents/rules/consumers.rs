@@ -1,5 +1,7 @@
 //! The rules that hold at every step for every consumer and every kind of instance.
 
+use std::collections::BTreeMap;
+
 use super::{Oracle, Rule, SLACK, Verdict};
 use crate::agents::plan::{name, time};
 use crate::agents::run::LOOK;
@@ -9,7 +11,6 @@ use crate::agents::truth::instances::{Instance, label, service_at};
 use crate::agents::truth::traffic::{Cause, Exclusion};
 use crate::network::HostId;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Time in which news reaches an agent that is in contact with its source, also after a short loss of all packets.
 const SPREAD: Duration = Duration::from_secs(4);
@@ -24,11 +25,11 @@ const SETTLE: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(super) struct Memory {
     /// Instances that the host has rightly dropped, and when.
-    dropped: SortedMap<Instance, Instant>,
+    dropped: BTreeMap<Instance, Instant>,
     /// The last time at which `at_least` has held the file of each service.
-    held: SortedMap<&'static str, Instant>,
+    held: BTreeMap<&'static str, Instant>,
     /// The last time at which the files have lacked news about each instance.
-    unwritten: SortedMap<Instance, Instant>,
+    unwritten: BTreeMap<Instance, Instant>,
     /// The last time at which the HTTP API has listed the instances.
     listed_at: Instant,
     /// The last time until then at which the files have changed.

@@ -2,6 +2,8 @@
 //!
 //! What is broken comes from the world alone: from its clients, its processes, its files and its network.
 
+use std::collections::BTreeMap;
+
 use super::{Oracle, Rule, Verdict, serves};
 use crate::agents::plan::{name, time};
 use crate::agents::planted::Fault;
@@ -13,7 +15,6 @@ use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::{Status, StatusFault, verdict};
-use villein_sorted::SortedMap;
 
 /// Pause between two rounds of questions about one problem.
 const REPEAT: Duration = Duration::from_secs(15);
@@ -64,9 +65,9 @@ impl Problem {
 #[derive(Default)]
 pub(super) struct Diagnosis {
     /// Since when each has lasted, and when it is next asked about.
-    problems: SortedMap<Problem, (Instant, Instant)>,
+    problems: BTreeMap<Problem, (Instant, Instant)>,
     /// The open questions by their connections, each with the beginning of its problem.
-    questions: SortedMap<u64, (HostId, Problem, Instant)>,
+    questions: BTreeMap<u64, (HostId, Problem, Instant)>,
 }
 
 impl Oracle {
@@ -87,7 +88,8 @@ impl Oracle {
             }
             self.diagnosis.problems.insert(problem, (since, ask_at));
         }
-        let ended = self.diagnosis.questions.take_if(|conn, _| !world.is_waiting(*conn));
+        let ended =
+            self.diagnosis.questions.extract_if(.., |conn, _| !world.is_waiting(*conn)).collect::<Vec<_>>();
         for (conn, (host, problem, since)) in ended {
             let has_lasted = self.diagnosis.problems.get(&problem).is_some_and(|(began, _)| *began == since);
             if let Some(Ok(body)) = world.env.replies.remove(&conn).filter(|_| has_lasted) {
@@ -144,7 +146,7 @@ fn planted(mut status: Status, world: &SiteWorld<'_>) -> Status {
 
 fn problems(world: &SiteWorld<'_>) -> Vec<Problem> {
     let working = || world.hosts.iter().filter(|host| world.working(host.id).is_some());
-    let tags: SortedMap<String, _> =
+    let tags: BTreeMap<String, _> =
         working().map(|host| (name(host.id), host.agent.node().local_member().tags)).collect();
     let is_out = |server: &str, service| tags.get(server).is_some_and(|tags| !serves(tags, service));
     let reaches = |one, other| {

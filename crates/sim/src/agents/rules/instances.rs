@@ -1,5 +1,7 @@
 //! The rules about containers and registrations.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::rest::expected;
 use super::{Oracle, Rule, Verdict};
 use crate::agents::plan::{APP, BATCH_SLOT, Scope, Service, TWIN_PORTS, name};
@@ -12,19 +14,18 @@ use villein_agent::model::service::State;
 use villein_agent::model::service::endpoint::Endpoint;
 use villein_core::member::Status;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The containers that an agent has announced and stored, by host and port.
-pub(super) type Announced = SortedSet<(HostId, u16)>;
+pub(super) type Announced = BTreeSet<(HostId, u16)>;
 
 /// The states of a host's instances by their ports, as an agent has them. Twins have a rule of their own.
-pub(super) fn seen_by(agent: &SiteHost, owner: HostId) -> SortedMap<u16, State> {
+pub(super) fn seen_by(agent: &SiteHost, owner: HostId) -> BTreeMap<u16, State> {
     let mut all = all_seen_by(agent, owner);
     all.retain(|port, _| !TWIN_PORTS.contains(port));
     all
 }
 
-pub(super) fn all_seen_by(agent: &SiteHost, owner: HostId) -> SortedMap<u16, State> {
+pub(super) fn all_seen_by(agent: &SiteHost, owner: HostId) -> BTreeMap<u16, State> {
     let list = agent.agent.lists().get(name(owner).as_bytes());
     let endpoints = list.iter().flat_map(|list| list.instances()).filter_map(Endpoint::read);
     endpoints.map(|one| (one.service.port, one.service.state)).collect()
@@ -68,7 +69,7 @@ impl Oracle {
         Ok(())
     }
 
-    fn own_drains(&mut self, world: &SiteWorld<'_>, host: &SiteHost, own: &SortedMap<u16, State>) -> Verdict {
+    fn own_drains(&mut self, world: &SiteWorld<'_>, host: &SiteHost, own: &BTreeMap<u16, State>) -> Verdict {
         let truth = &world.env.truth.instances;
         for (&port, &state) in own.iter().filter(|(port, _)| !host.docker.ended.contains_key(port)) {
             let mut targets = Target::covering(host, port);
@@ -92,7 +93,7 @@ impl Oracle {
     fn containers(
         &mut self,
         host: &SiteHost,
-        own: &SortedMap<u16, State>,
+        own: &BTreeMap<u16, State>,
         stored: &str,
         now: Instant,
     ) -> Verdict {
@@ -137,7 +138,7 @@ pub(super) fn drains(world: &SiteWorld<'_>, host: &SiteHost) -> impl Iterator<It
 }
 
 /// The instances that must get traffic at rest: host and port.
-pub(in crate::agents) fn serving(world: &SiteWorld<'_>) -> SortedSet<(String, u16)> {
+pub(in crate::agents) fn serving(world: &SiteWorld<'_>) -> BTreeSet<(String, u16)> {
     let all = expected(world).into_iter().filter(|(_, port)| service_at(*port) == APP);
     all.map(|(host, port)| (name(host), port)).collect()
 }
@@ -183,7 +184,7 @@ pub(super) fn disagreement(world: &SiteWorld<'_>, host: &SiteHost) -> Option<Str
                 .member(name(other.id).as_bytes())
                 .is_some_and(|one| one.status == Status::Failed)
         };
-        seen_by(host, other.id) != if other.is_retired { SortedMap::new() } else { seen_by(other, other.id) }
+        seen_by(host, other.id) != if other.is_retired { BTreeMap::new() } else { seen_by(other, other.id) }
             && !has_failed()
     };
     if let Some(other) = world.hosts.iter().find(differs) {

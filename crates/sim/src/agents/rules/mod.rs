@@ -23,13 +23,13 @@ use super::site::machine::{CHECK_EVERY, CHECK_FAILURES, CHECK_TIMEOUTS};
 use super::site::{SiteHost, SiteWorld};
 use super::truth::Removal;
 use crate::network::HostId;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use villein_agent::limits::CHECK_AWAITED;
 use villein_agent::model::out_of_service::{self, OutOfService};
 use villein_agent::model::service::{self, State};
 use villein_core::member::{Status, Tags};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Time for an agent to learn a result, and for the rules to look.
 const SLACK: Duration = Duration::from_secs(1);
@@ -181,17 +181,17 @@ pub(super) struct Oracle {
     /// Rules that have had something to decide.
     pub(super) applied: Vec<Rule>,
     /// Subjects that a run of an agent announces as in service, and since when.
-    in_service: SortedMap<(HostId, u64, Scope), Instant>,
+    in_service: BTreeMap<(HostId, u64, Scope), Instant>,
     /// Instances that a load balancer has although nothing keeps it from dropping them, and since when.
-    overdue: SortedMap<(HostId, HostId, Service), Instant>,
+    overdue: BTreeMap<(HostId, HostId, Service), Instant>,
     announced: instances::Announced,
-    consumers: SortedMap<HostId, consumers::Memory>,
+    consumers: BTreeMap<HostId, consumers::Memory>,
     /// The clients that wait for the store although it should work for them, and since when.
-    unserved: SortedMap<HostId, Instant>,
+    unserved: BTreeMap<HostId, Instant>,
     diagnosis: diagnosis::Diagnosis,
     samples: notifications::Samples,
     /// The editions that have been in effect while a host had one that should not be.
-    seen_editions: SortedSet<u64>,
+    seen_editions: BTreeSet<u64>,
 }
 
 pub(super) type Verdict = Result<(), (Rule, String)>;
@@ -316,7 +316,7 @@ impl Oracle {
         world: &SiteWorld<'_>,
         host: HostId,
         tags: &Tags,
-        before: &SortedMap<(HostId, HostId, Service), Instant>,
+        before: &BTreeMap<(HostId, HostId, Service), Instant>,
     ) -> Verdict {
         let now = world.now;
         // A load balancer that misses more members may take itself for partitioned, and then holds its files.

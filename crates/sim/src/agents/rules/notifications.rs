@@ -5,6 +5,8 @@
 //!
 //! Invariant: nothing here reads the state of an agent.
 
+use std::collections::BTreeMap;
+
 use super::{Oracle, Rule, Verdict};
 use crate::agents::plan::{FIRST_STEP, Service, VOTERS, name, time};
 use crate::agents::site::notifications::{Claim, Notification};
@@ -13,7 +15,6 @@ use crate::agents::truth::HEALING;
 use crate::agents::truth::instances::service_at;
 use crate::network::HostId;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Time between two samples of the instances. A problem must last 8 s to be reported, so no sample misses one.
 const SAMPLE: Duration = Duration::from_secs(1);
@@ -37,9 +38,9 @@ const NOTICED_AT_LATEST: Duration = Duration::from_secs(30);
 pub(super) struct Samples {
     due: Instant,
     /// When each configured service of a host may have been out of service.
-    out_at: SortedMap<(HostId, Service), Instant>,
+    out_at: BTreeMap<(HostId, Service), Instant>,
     /// When each service may have had a healthy instance.
-    available_at: SortedMap<&'static str, Instant>,
+    available_at: BTreeMap<&'static str, Instant>,
     vacant_at: Instant,
 }
 

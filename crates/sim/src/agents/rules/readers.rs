@@ -1,11 +1,12 @@
 //! The rules about clients of the Consul API.
 
+use std::collections::BTreeSet;
+
 use super::rest::{present, serving};
 use super::{Oracle, Rule, Verdict, instances};
 use crate::agents::plan::{APP, Scope, Service, name};
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
-use villein_sorted::SortedSet;
 
 impl Oracle {
     pub(super) fn readers(&mut self, world: &SiteWorld<'_>) -> Verdict {
@@ -42,7 +43,7 @@ fn drained(world: &SiteWorld<'_>, host: &SiteHost, proxy: HostId) -> Vec<(HostId
 pub(in crate::agents) fn disagreement(world: &SiteWorld<'_>) -> Option<String> {
     present(world).find_map(|host| {
         host.role.readers.iter().zip(&host.readers).find_map(|(role, reader)| {
-            let wanted: SortedSet<(String, u16)> = if role.service == APP {
+            let wanted: BTreeSet<(String, u16)> = if role.service == APP {
                 instances::serving(world)
             } else {
                 serving(world, Service::Web).map(|host| (name(host.id), Service::Web.port())).collect()

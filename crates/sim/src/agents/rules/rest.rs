@@ -7,11 +7,11 @@ use crate::agents::site::listeners::Folded;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::instances::{Instance, label, service_at};
 use crate::leases::kernel::ADDRESSES;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use villein_agent::model::out_of_service;
 use villein_agent::model::service::{self, State};
 use villein_core::member::{Status, Tags};
-use villein_sorted::SortedSet;
 
 /// The hosts that are not gone for good.
 pub(in crate::agents) fn present<'w>(world: &'w SiteWorld<'_>) -> impl Iterator<Item = &'w SiteHost> {
@@ -37,7 +37,7 @@ fn is_expected(world: &SiteWorld<'_>, host: &SiteHost, port: u16) -> bool {
 }
 
 /// The instances of all services that must get traffic.
-pub(super) fn expected(world: &SiteWorld<'_>) -> SortedSet<Instance> {
+pub(super) fn expected(world: &SiteWorld<'_>) -> BTreeSet<Instance> {
     let all = present(world).flat_map(|host| world.ports(host).map(move |port| (host, port)));
     all.filter(|(host, port)| is_expected(world, host, *port)).map(|(host, port)| (host.id, port)).collect()
 }
@@ -81,7 +81,7 @@ fn member_list(world: &SiteWorld<'_>, host: &SiteHost) -> Option<String> {
 
 fn proxy(world: &SiteWorld<'_>, host: &SiteHost) -> Option<String> {
     host.loaded.iter().filter(|_| host.role.is_proxy).find_map(|(service, loaded)| {
-        let wanted: SortedSet<String> = serving(world, *service).map(|host| name(host.id)).collect();
+        let wanted: BTreeSet<String> = serving(world, *service).map(|host| name(host.id)).collect();
         let is_wrong = *loaded != wanted && wanted.len() >= world.env.plan.at_least;
         is_wrong.then(|| format!("{} lists {loaded:?} for {service:?}, expected {wanted:?}", name(host.id)))
     })
@@ -106,7 +106,7 @@ fn duty(world: &SiteWorld<'_>) -> Option<String> {
 }
 
 pub(in crate::agents) fn leaders(world: &SiteWorld<'_>) -> Option<String> {
-    let wanted: SortedSet<IpAddr> =
+    let wanted: BTreeSet<IpAddr> =
         world.hosts.iter().filter(|host| host.runs_duty()).map(|host| host.addr.ip()).collect();
     let has_dns =
         |host: &&SiteHost| (host.role.has_apis || host.role.has_listeners) && !host.role.speaks_serf;
@@ -137,7 +137,7 @@ pub(in crate::agents) fn dns(world: &mut SiteWorld<'_>) -> Option<String> {
     let ip_of = |(host, _): (String, u16)| {
         world.hosts.iter().find(|one| name(one.id) == host).map(|one| one.addr.ip())
     };
-    let mut wanted: Vec<(&str, SortedSet<IpAddr>)> = Service::ALL
+    let mut wanted: Vec<(&str, BTreeSet<IpAddr>)> = Service::ALL
         .map(|service| (service.name(), serving(world, service).map(|host| host.addr.ip()).collect()))
         .into();
     wanted.push((APP, instances::serving(world).into_iter().filter_map(ip_of).collect()));

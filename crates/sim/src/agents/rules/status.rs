@@ -1,5 +1,7 @@
 //! The rules about `status` at rest. Each function says what differs from the truth; `None` if nothing does.
 
+use std::collections::BTreeSet;
+
 use super::instances::seen_by;
 use super::is_drained;
 use super::rest::{expected, present, tags_of};
@@ -16,7 +18,6 @@ use villein_agent::model::service::State;
 use villein_agent::model::status_items::title;
 use villein_core::member::Status;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// Time for which `status` must report a service that has vanished. The manual has 10 minutes.
 const MISSED: Duration = Duration::from_mins(9);
@@ -118,14 +119,14 @@ pub(in crate::agents) fn hosts(world: &SiteWorld<'_>) -> Option<String> {
             return Some(format!("status on {} did not respond", name(host.id)));
         };
         let faults = status.faults.iter().filter(|fault| fault.kind == "failed");
-        let reported_failed: SortedSet<String> =
+        let reported_failed: BTreeSet<String> =
             faults.flat_map(|fault| &fault.hosts).map(ToString::to_string).collect();
         // An agent in Serf's dialect cannot ask the others.
         let is_failed = |other: &&SiteHost| {
             let verdict = has_failed(world, other).filter(|_| !host.role.speaks_serf || !other.is_retired);
             verdict.unwrap_or_else(|| reported_failed.contains(&name(other.id)))
         };
-        let failed: SortedSet<String> =
+        let failed: BTreeSet<String> =
             world.hosts.iter().filter(is_failed).map(|host| name(host.id)).collect();
         let items = status
             .lists
@@ -133,7 +134,7 @@ pub(in crate::agents) fn hosts(world: &SiteWorld<'_>) -> Option<String> {
             .filter(|list| list.title == title::OUT_OF_SERVICE)
             .flat_map(|list| &list.items);
         let items = items.filter(|item| item.text.to_string().contains("drained"));
-        let reported_drained: SortedSet<String> = items.map(|item| item.name.to_string()).collect();
+        let reported_drained: BTreeSet<String> = items.map(|item| item.name.to_string()).collect();
         // The drain of a registered service lasts without an instance, and is then not announced.
         let is_drained = |other: &&SiteHost| {
             has_drain(other)
@@ -142,8 +143,7 @@ pub(in crate::agents) fn hosts(world: &SiteWorld<'_>) -> Option<String> {
                     && (world.env.truth.instances.may_be_drained(other, Target::App)
                         || other.twins.may_have_drain())
         };
-        let drained: SortedSet<String> =
-            present(world).filter(is_drained).map(|host| name(host.id)).collect();
+        let drained: BTreeSet<String> = present(world).filter(is_drained).map(|host| name(host.id)).collect();
         let (reported, wanted) = (
             (status.alive as usize, reported_failed, &reported_drained),
             (present(world).count(), failed, &drained),
@@ -158,7 +158,7 @@ pub(in crate::agents) fn hosts(world: &SiteWorld<'_>) -> Option<String> {
 }
 
 /// The services that have no healthy instance. The files of the load balancers name all but [`BATCH`].
-fn unavailable(world: &SiteWorld<'_>) -> SortedSet<String> {
+fn unavailable(world: &SiteWorld<'_>) -> BTreeSet<String> {
     let served: Vec<&str> = expected(world).into_iter().map(|(_, port)| service_at(port)).collect();
     let counts = |service: &&str| *service != BATCH || world.env.truth.instances.has_had_batch();
     world
@@ -178,7 +178,7 @@ pub(in crate::agents) fn outages(world: &SiteWorld<'_>) -> Option<String> {
         let status = host.status.as_ref()?;
         let critical =
             status.faults.iter().filter(|fault| fault.kind == "unavailable" && fault.weight == "bad");
-        let reported: SortedSet<String> = critical
+        let reported: BTreeSet<String> = critical
             .map(|fault| fault.subject.to_string().to_lowercase())
             .filter(|service| service != POOL && (service != BATCH || !is_batch_optional))
             .collect();

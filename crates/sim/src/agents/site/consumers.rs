@@ -13,11 +13,11 @@ use crate::network::HostId;
 use serde_json::Value;
 use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use villein_agent::api::consul::CONSUL_CONN;
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Input, Socket};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// Marks the number of a connection that carries one request.
 pub(super) const SINGLE_REQUEST: u64 = 1 << 40;
@@ -43,11 +43,11 @@ pub(in crate::agents) enum Consumer {
 /// The last answers of an agent. `None` is a refusal.
 #[derive(Default)]
 pub(in crate::agents) struct Answers {
-    pub(in crate::agents) dns: Option<SortedSet<Instance>>,
+    pub(in crate::agents) dns: Option<BTreeSet<Instance>>,
     pub(in crate::agents) http: Option<States>,
     pub(in crate::agents) has_consul: bool,
     /// The addresses that DNS gives for the duty.
-    pub(in crate::agents) leaders: SortedSet<IpAddr>,
+    pub(in crate::agents) leaders: BTreeSet<IpAddr>,
     /// The last time at which the HTTP API gave no list, and the last at which it gave one.
     pub(in crate::agents) refused_at: Instant,
     pub(in crate::agents) answered_at: Instant,
@@ -171,8 +171,8 @@ impl SiteWorld<'_> {
     }
 
     /// The passing instances of all services in the Consul API.
-    pub(in crate::agents) fn ask_consul(&mut self, id: HostId) -> Option<SortedSet<Instance>> {
-        let mut all = SortedSet::new();
+    pub(in crate::agents) fn ask_consul(&mut self, id: HostId) -> Option<BTreeSet<Instance>> {
+        let mut all = BTreeSet::new();
         for service in self.services() {
             let body = self.get(id, CONSUL_CONN, &format!("/v1/health/service/{service}?passing"))?;
             for entry in serde_json::from_str::<Vec<Value>>(&body).ok()? {
@@ -225,8 +225,8 @@ impl SiteWorld<'_> {
     }
 
     /// The instances in the SRV records of all services.
-    fn resolve_all(&mut self, id: HostId) -> Option<SortedSet<Instance>> {
-        let mut all = SortedSet::new();
+    fn resolve_all(&mut self, id: HostId) -> Option<BTreeSet<Instance>> {
+        let mut all = BTreeSet::new();
         for service in self.services() {
             all.extend(self.resolve(id, &format!("{service}.service"), TYPE::SRV, |data| match data {
                 RData::SRV(record) => {
@@ -242,7 +242,7 @@ impl SiteWorld<'_> {
     }
 
     /// The addresses that the agent of a host gives for a name below the domain.
-    pub(in crate::agents) fn look_up(&mut self, id: HostId, name: &str) -> SortedSet<IpAddr> {
+    pub(in crate::agents) fn look_up(&mut self, id: HostId, name: &str) -> BTreeSet<IpAddr> {
         let address = |data: &RData<'_>| match data {
             RData::A(record) => Some(IpAddr::V4(record.address.into())),
             _ => None,

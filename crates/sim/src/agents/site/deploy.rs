@@ -1,5 +1,7 @@
 //! `villein exec deploy` on the web servers, with the production dispatcher, and the script that it runs.
 
+use std::collections::BTreeMap;
+
 use super::children::{ChildKey, Job};
 use super::clients::{HANDSHAKE, decode};
 use super::machine::DEPLOY;
@@ -14,7 +16,6 @@ use villein_core::time::{Duration, Instant};
 use villein_rpc::request::{Exec, Stop};
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Record, Request, Response, Session, Text};
-use villein_sorted::SortedMap;
 
 /// Time for which a script that drains first has its service down.
 const RESTART: Duration = Duration::from_secs(2);
@@ -26,7 +27,7 @@ pub(in crate::agents) struct Deployment {
     session: Session,
     dispatcher: Dispatcher,
     /// Hosts by the number of their request.
-    runs: SortedMap<u64, Text>,
+    runs: BTreeMap<u64, Text>,
     /// Number of the request for the members.
     listing: u64,
     tick: Option<Instant>,
@@ -54,7 +55,7 @@ impl SiteWorld<'_> {
             conn,
             session,
             dispatcher,
-            runs: SortedMap::new(),
+            runs: BTreeMap::new(),
             listing: 0,
             tick: None,
         });

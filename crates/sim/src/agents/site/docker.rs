@@ -8,15 +8,15 @@ use crate::agents::planted::Fault;
 use crate::agents::world::Message;
 use crate::network::HostId;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_agent::io::{ChildId, ChildStatus, FileContents, Input};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 #[derive(Default)]
 pub(in crate::agents) struct Docker {
     /// By their names.
-    pub(in crate::agents) containers: SortedMap<&'static str, Container>,
+    pub(in crate::agents) containers: BTreeMap<&'static str, Container>,
     pub(in crate::agents) down_until: Instant,
     /// The run of the agent that reads events, and the number of its request.
     stream: Option<(u64, u64)>,
@@ -24,14 +24,14 @@ pub(in crate::agents) struct Docker {
     log: Vec<Value>,
     last_port: u16,
     /// Number of the containers of each name that were removed. It is part of the ID.
-    removals: SortedMap<&'static str, u32>,
+    removals: BTreeMap<&'static str, u32>,
     /// When the process at each port has ended.
-    pub(in crate::agents) ended: SortedMap<u16, Instant>,
+    pub(in crate::agents) ended: BTreeMap<u16, Instant>,
     /// Time for which it hangs after the next boot, and the end of the last such time.
     pub(super) boot_time: Duration,
     pub(in crate::agents) hangs_until: Instant,
     /// The requests that wait meanwhile.
-    pub(super) waiting: SortedMap<u64, String>,
+    pub(super) waiting: BTreeMap<u64, String>,
 }
 
 #[derive(Clone, Copy, Debug)]

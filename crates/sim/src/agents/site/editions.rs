@@ -3,6 +3,8 @@
 //! Each edit makes a new *edition*. Its number is in a tag and in the frontend's template, so the rules can see what has taken
 //! effect. A start and SIGHUP apply the edition on disk without a preview.
 
+use std::collections::BTreeSet;
+
 use super::clients::decode;
 use super::frontend::{FRONTEND_FILE, FRONTEND_TEMPLATE};
 use super::secrets::Keys;
@@ -15,7 +17,6 @@ use villein_agent::io::{FileContents, Input, Signal};
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
 use villein_rpc::reload::{Reload, ReloadReport};
-use villein_sorted::SortedSet;
 
 /// The tag that has the number of the edition.
 pub(super) const TAG: &str = "edition";
@@ -37,7 +38,7 @@ pub(in crate::agents) struct Editions {
     /// Whether a start, a signal or a command has applied that edition.
     pub(in crate::agents) is_applied: bool,
     /// The editions that a command previews or has refused, and that nothing else has had a reason to apply.
-    pub(in crate::agents) unapplied: SortedSet<u64>,
+    pub(in crate::agents) unapplied: BTreeSet<u64>,
     /// The keys that the agent may have, the latest last.
     pub(in crate::agents) possible_keys: Vec<Keys>,
     /// Whether the last command has refused or taken back the edition on disk, and nothing has applied it since.

@@ -8,12 +8,12 @@ use crate::agents::plan::name;
 use crate::agents::planted::Fault;
 use crate::agents::world::Message;
 use crate::network::HostId;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_agent::api::consul::CONSUL_CONN;
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Input};
 use villein_core::store::Stored;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedSet;
 
 /// Marks the number of a connection of such a client.
 pub(super) const KEY_CLIENT: u64 = 1 << 41;
@@ -42,7 +42,7 @@ pub(in crate::agents) struct KeyClient {
     /// The counter as it was last sent and last acknowledged, and its values whose writes have no known outcome.
     sent: u64,
     acknowledged: u64,
-    unknown: SortedSet<u64>,
+    unknown: BTreeSet<u64>,
     /// The session's ID, and when its last acknowledged renewal was sent.
     session: Option<(String, Instant)>,
     /// The first attempt of a request that has not succeeded yet.
@@ -55,7 +55,7 @@ pub(in crate::agents) struct KeyClient {
 
 pub(in crate::agents) struct Read {
     pub(in crate::agents) value: u64,
-    pub(in crate::agents) possible: SortedSet<u64>,
+    pub(in crate::agents) possible: BTreeSet<u64>,
 }
 
 struct Call {

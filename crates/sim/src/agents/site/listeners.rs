@@ -8,16 +8,16 @@ use crate::agents::truth::instances::Instance;
 use crate::agents::world::Message;
 use crate::network::HostId;
 use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use villein_agent::Agent;
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Input};
 use villein_core::time::Duration;
-use villein_sorted::{SortedMap, SortedSet};
 
 pub(super) const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 40_000);
 
 /// The `state` of each instance.
-pub(in crate::agents) type States = SortedMap<Instance, String>;
+pub(in crate::agents) type States = BTreeMap<Instance, String>;
 
 pub(super) fn healthy(states: &States) -> Vec<Instance> {
     states.iter().filter(|(_, state)| *state == "well").map(|(instance, _)| *instance).collect()
@@ -34,10 +34,10 @@ pub(super) fn instance_of(object: &Value) -> (Instance, String) {
 #[derive(Debug, Default)]
 pub(in crate::agents) struct Folded {
     /// Names of the members that are alive.
-    pub(super) members: SortedSet<String>,
+    pub(super) members: BTreeSet<String>,
     services: States,
     /// Instances whose `gone` a power failure may have cut from the queue of events, after an earlier event about them.
-    doubtful: SortedSet<Instance>,
+    doubtful: BTreeSet<Instance>,
 }
 
 /// A client of `/v1/events`, which resumes its stream after each start of its agent.
@@ -64,7 +64,7 @@ impl Folded {
             .into_iter()
             .filter(|member| member.status == "alive" || member.status == "leaving");
         Folded {
-            doubtful: SortedSet::new(),
+            doubtful: BTreeSet::new(),
             members: alive.map(|member| member.name.to_string()).collect(),
             services,
         }

@@ -23,6 +23,7 @@ use crate::host::addr;
 use crate::leases::kernel::{ADDRESSES, ROUTE};
 use crate::network::HostId;
 use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Range;
 use villein_agent::Agent;
@@ -36,7 +37,6 @@ use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::response::Status;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// `every` and `failures` of all checks, and the two values that their `timeout` can have.
 pub(in crate::agents) const CHECK_EVERY: Duration = Duration::from_secs(4);
@@ -96,18 +96,18 @@ pub(in crate::agents) struct Machine {
     /// Whether it is gone for good once its agent has ended.
     pub(in crate::agents) is_retired: bool,
     /// The last time in which a service was down, or the host's check could not pass.
-    outages: SortedMap<Scope, Range<Instant>>,
+    outages: BTreeMap<Scope, Range<Instant>>,
     pub(super) hangs_until: Instant,
     /// The version of the reload command that fails, and until when.
     pub(in crate::agents) bad_reload: (u32, Instant),
     pub(super) backup: Option<Image>,
-    pub(in crate::agents) children: SortedMap<ChildKey, Child>,
+    pub(in crate::agents) children: BTreeMap<ChildKey, Child>,
     pub(super) guard: Option<Guard>,
     pub(in crate::agents) work: Work,
     /// Names of the hosts to which the load balancer sends the traffic of each service.
-    pub(in crate::agents) loaded: SortedMap<Service, SortedSet<String>>,
+    pub(in crate::agents) loaded: BTreeMap<Service, BTreeSet<String>>,
     /// The same for the instances of [`APP`]: host and port.
-    pub(in crate::agents) loaded_instances: SortedSet<(String, u16)>,
+    pub(in crate::agents) loaded_instances: BTreeSet<(String, u16)>,
     /// The comments of those files, which have their revisions.
     pub(super) loaded_revisions: String,
     pub(in crate::agents) frontend: Frontend,
@@ -129,9 +129,9 @@ pub(in crate::agents) struct Machine {
     pub(in crate::agents) answers: Answers,
     pub(in crate::agents) history: History,
     /// Process numbers of the applications that run, by their slots.
-    pub(in crate::agents) applications: SortedMap<u8, u64>,
+    pub(in crate::agents) applications: BTreeMap<u8, u64>,
     /// Time at which each service was last added or removed.
-    pub(in crate::agents) toggled: SortedMap<Service, Instant>,
+    pub(in crate::agents) toggled: BTreeMap<Service, Instant>,
     /// Whether it writes `WEB` for `web`.
     pub(in crate::agents) uses_capitals: bool,
     /// Pause of `drain` between two requests.
@@ -164,7 +164,7 @@ pub(in crate::agents) struct Provision {
 pub(super) struct Image {
     snapshot: Disk,
     events: Vec<u8>,
-    files: SortedMap<String, Text>,
+    files: BTreeMap<String, Text>,
 }
 
 impl Provision {
@@ -326,7 +326,7 @@ impl Machine {
     pub(super) fn agent(
         &self,
         plan: &Plan,
-        (snapshot, files): (&[u8], &SortedMap<String, Text>),
+        (snapshot, files): (&[u8], &BTreeMap<String, Text>),
         seed: [u8; 32],
         now: Instant,
     ) -> Agent {
@@ -344,7 +344,7 @@ impl Machine {
         facts.tags = values::tags(&sources.merged).expect("the configuration is valid");
         facts.keyring = plan.store.map(|_| self.keyring(files.get(KEYRING_FILE)));
         if let Some(bytes) = files.get(TAGS_FILE).filter(|_| self.role.has_tags_file) {
-            let tags: SortedMap<String, String> =
+            let tags: BTreeMap<String, String> =
                 serde_json::from_slice(bytes).expect("the agent writes JSON");
             facts.tags = tags.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
         }

@@ -39,6 +39,7 @@ use super::world::{Environment, Host, Message, World};
 use crate::host::addr;
 use crate::network::HostId;
 use crate::say;
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use villein_agent::Agent;
@@ -47,7 +48,6 @@ use villein_agent::features::duties::guard;
 use villein_agent::io::{self, Action, Conn, FileOp, Input, KeepOp, ProcessEnv, Socket};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 pub(super) type SiteWorld<'a> = World<Site<'a>>;
 pub(super) type SiteHost = Host<Machine>;
@@ -71,9 +71,9 @@ pub(super) struct Site<'a> {
     /// The settings and the RPC commands that its agents have got; `None` unless a test asks for them.
     pub(super) usage: Option<Usage>,
     /// Commands that wait for an agent, by the number of their connection.
-    clients: SortedMap<u64, Client>,
+    clients: BTreeMap<u64, Client>,
     /// The bodies or the errors with which plain requests have ended, by the same number.
-    pub(super) replies: SortedMap<u64, Result<Vec<u8>, Text>>,
+    pub(super) replies: BTreeMap<u64, Result<Vec<u8>, Text>>,
     last_number: u64,
     is_traced: bool,
 }
@@ -255,8 +255,8 @@ impl<'a> SiteWorld<'a> {
             secret_clients: secrets::SecretClients::default(),
             inspections: Vec::new(),
             usage: plan.records_usage.then(Usage::default),
-            clients: SortedMap::new(),
-            replies: SortedMap::new(),
+            clients: BTreeMap::new(),
+            replies: BTreeMap::new(),
             last_number: 0,
             is_traced,
         };
@@ -265,7 +265,7 @@ impl<'a> SiteWorld<'a> {
             let id = HostId(index as u32);
             let machine = Machine::new(id, role.clone());
             // A host always has an agent, so this one stands for a run before the first boot.
-            let agent = machine.agent(plan, (&[], &SortedMap::new()), [0; 32], world.now);
+            let agent = machine.agent(plan, (&[], &BTreeMap::new()), [0; 32], world.now);
             world.add(agent, addr(id), machine);
             let host = &mut world.hosts[index];
             (host.exit, host.has_power) = (Some(0), false);

@@ -10,12 +10,12 @@ use crate::agents::planted::Fault;
 use crate::agents::world::Message;
 use crate::network::HostId;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_agent::api::consul::CONSUL_CONN;
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Input};
 use villein_core::time::Duration;
 use villein_rpc::response::Finding;
-use villein_sorted::SortedSet;
 
 /// Pauses of a watcher before its next request, after a success and after an error.
 const TURNAROUND: Duration = Duration::from_millis(1);
@@ -24,7 +24,7 @@ const RETRY: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(in crate::agents) struct Reader {
     /// The instances to which it sends traffic: host and port.
-    pub(in crate::agents) servers: SortedSet<(String, u16)>,
+    pub(in crate::agents) servers: BTreeSet<(String, u16)>,
     /// Whether drains speak for it. Until it has read again, they do not after a note about it, or if its agent has ended
     /// before storing it.
     pub(in crate::agents) is_bound: bool,

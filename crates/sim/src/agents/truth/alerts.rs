@@ -1,11 +1,12 @@
 //! What the handlers of `problem` know: the alerts that they have received, and that no later message has ended.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
-use villein_sorted::SortedMap;
 
 /// The open alerts, by their IDs.
 #[derive(Default)]
-pub(in crate::agents) struct Alerts(SortedMap<String, OpenAlert>);
+pub(in crate::agents) struct Alerts(BTreeMap<String, OpenAlert>);
 
 #[derive(Debug)]
 pub(in crate::agents) struct OpenAlert {

@@ -3,9 +3,10 @@
 //! The manual promises that an event runs once on each host, also over restarts. It excepts a full disk, the events
 //! before a loss of power, and a kill within 10 ms of an event.
 
+use std::collections::BTreeMap;
+
 use crate::network::HostId;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Time in which a host without a past has joined. Until then it may take events for older than itself.
 const JOIN: Duration = Duration::from_secs(150);
@@ -18,11 +19,11 @@ const RECORD: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
 pub(in crate::agents) struct Events {
-    sent: SortedMap<String, Sent>,
+    sent: BTreeMap<String, Sent>,
     /// For each host, the time until which events that are sent may run twice there, or not at all.
-    excused_until: SortedMap<HostId, Instant>,
+    excused_until: BTreeMap<HostId, Instant>,
     /// Hosts that are new or a copy of another, and since when.
-    born: SortedMap<HostId, Instant>,
+    born: BTreeMap<HostId, Instant>,
     /// What has run against the promise.
     pub(in crate::agents) surplus: Vec<String>,
 }

@@ -4,9 +4,9 @@ use super::HEALING;
 use crate::agents::plan::{FIRST_STEP, VOTERS};
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::{HostId, Transport};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Time in which a cluster that is otherwise in order marks a dead member as failed. The manual has 3 to 4 s.
 pub(in crate::agents) const DETECTION: Duration = Duration::from_secs(7);
@@ -54,11 +54,11 @@ pub(in crate::agents) struct History {
     pub(in crate::agents) has_replaced_disk: bool,
     pub(in crate::agents) has_respelled: bool,
     /// For each other host, the last run from which the present agent has had a packet, and the time of the first one.
-    heard: SortedMap<HostId, (u64, Instant)>,
+    heard: BTreeMap<HostId, (u64, Instant)>,
     /// For each other host, the time since which this one must know it as a member.
-    met: SortedMap<HostId, Instant>,
+    met: BTreeMap<HostId, Instant>,
     /// The hosts of which the last news that can have reached it is that they are down or out of reach.
-    bad_news: SortedSet<HostId>,
+    bad_news: BTreeSet<HostId>,
     /// The last time at which it must have known an instance of the service that no file names.
     pub(in crate::agents) saw_batch: Instant,
 }

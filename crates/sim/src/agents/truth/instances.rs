@@ -8,7 +8,6 @@ use crate::network::HostId;
 use std::collections::BTreeMap;
 use villein_agent::client::drain::Outcome;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// An instance of any kind: its host, and its port.
 pub(in crate::agents) type Instance = (HostId, u16);
@@ -33,7 +32,7 @@ pub(in crate::agents) fn label((host, port): Instance) -> String {
 pub(in crate::agents) struct Instances {
     pub(super) registrations: BTreeMap<Subject, Registration>,
     /// The commands that were not refused, in their order.
-    drains: SortedMap<(HostId, Target), Vec<Drain>>,
+    drains: BTreeMap<(HostId, Target), Vec<Drain>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

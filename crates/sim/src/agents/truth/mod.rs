@@ -20,12 +20,12 @@ use super::rules::is_drained;
 use super::site::notifications::Notification;
 use super::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use villein_agent::client::drain::Outcome;
 use villein_core::Node;
 use villein_core::member::Member;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Agents count `-for` in whole seconds of the time of day.
 const ROUNDING: Duration = Duration::from_secs(1);
@@ -56,9 +56,9 @@ pub(super) struct Truth {
     /// The last loss of all packets. Those that follow each other closely count as one.
     blackout: Range<Instant>,
     /// Why each instance must get no traffic now.
-    pub(super) excluded: SortedMap<Instance, Vec<Exclusion>>,
+    pub(super) excluded: BTreeMap<Instance, Vec<Exclusion>>,
     /// The last operation on its host before which nothing was wrong with each instance.
-    pub(super) eligible_at: SortedMap<Instance, Instant>,
+    pub(super) eligible_at: BTreeMap<Instance, Instant>,
     /// Hosts on which a drain has succeeded, each with a member that was not asked, and whether the command has named it.
     pub(super) unasked: Vec<(HostId, HostId, bool)>,
     /// State files that could not be written, and whether `status` has named them.
@@ -68,7 +68,7 @@ pub(super) struct Truth {
     pub(super) events: Events,
     pub(super) instances: Instances,
     /// The hosts of the last `exec`, and its `-keep`.
-    pub(super) deployment: (SortedSet<String>, usize),
+    pub(super) deployment: (BTreeSet<String>, usize),
     /// For each start of its script, by how many hosts the idle ones have exceeded `-keep`.
     pub(super) spare_hosts: Vec<isize>,
 }
@@ -198,7 +198,7 @@ impl Truth {
     }
 
     /// The script of `exec` has started, so that it runs on these hosts.
-    pub(super) fn on_deploy(&mut self, busy: &SortedSet<String>) {
+    pub(super) fn on_deploy(&mut self, busy: &BTreeSet<String>) {
         let (hosts, keep) = &self.deployment;
         self.spare_hosts.push(hosts.difference(busy).count() as isize - *keep as isize);
     }

@@ -2,6 +2,8 @@
 //!
 //! Invariant: nothing here reads the state of an agent. Where the manual allows two outcomes, there is no verdict.
 
+use std::collections::BTreeMap;
+
 use super::history::End;
 use super::instances::{Instance, Target, registered_port};
 use crate::agents::plan::{BATCH_SLOT, REPORTING, SLOTS, Scope, Service};
@@ -10,7 +12,6 @@ use crate::agents::site::machine::{CHECK_EVERY, CHECK_FAILURES, CHECK_TIMEOUTS};
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::network::HostId;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 /// Time for an agent to act on what it has been told.
 const SLACK: Duration = Duration::from_secs(1);
@@ -106,7 +107,7 @@ impl SiteWorld<'_> {
     /// Brings the truth up to the present time.
     pub(in crate::agents) fn update_truth(&mut self) {
         self.update_histories();
-        let mut excluded: SortedMap<Instance, Vec<Exclusion>> = std::mem::take(&mut self.env.truth.excluded);
+        let mut excluded: BTreeMap<Instance, Vec<Exclusion>> = std::mem::take(&mut self.env.truth.excluded);
         let mut causes = Vec::new();
         for host in &self.hosts {
             for port in self.ports(host) {

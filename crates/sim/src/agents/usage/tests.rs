@@ -1,5 +1,7 @@
 //! Each setting and each RPC command is in some world, or is listed here with the reason why not.
 
+use std::collections::BTreeSet;
+
 use super::Usage;
 use crate::agents::episodes::{Selection, Trial};
 use crate::agents::plan::{Ending, Plan, Store};
@@ -7,7 +9,6 @@ use crate::agents::{bootstrap, elections, operator, run};
 use crate::seed::Seed;
 use villein_agent::config::raw::all_settings;
 use villein_rpc::Request;
-use villein_sorted::SortedSet;
 
 /// Rounds with a world of each kind, after which all that is still unused counts as forgotten.
 const ROUNDS: u32 = 90;
@@ -113,23 +114,23 @@ fn worlds(round: u32) -> Vec<Usage> {
 }
 
 struct Table {
-    missing: SortedSet<&'static str>,
-    exempt: SortedSet<&'static str>,
+    missing: BTreeSet<&'static str>,
+    exempt: BTreeSet<&'static str>,
     /// Those that are listed although a world uses them.
-    needless: SortedSet<String>,
+    needless: BTreeSet<String>,
 }
 
 impl Table {
-    fn new(mut missing: SortedSet<&'static str>, exemptions: &[Exemption]) -> Table {
-        let exempt: SortedSet<&str> =
+    fn new(mut missing: BTreeSet<&'static str>, exemptions: &[Exemption]) -> Table {
+        let exempt: BTreeSet<&str> =
             exemptions.iter().flat_map(|(_, names)| names.split_whitespace()).collect();
         for name in &exempt {
             assert!(missing.remove(name), "{name} is listed, but its table does not have it");
         }
-        Table { missing, exempt, needless: SortedSet::new() }
+        Table { missing, exempt, needless: BTreeSet::new() }
     }
 
-    fn strike(&mut self, used: &SortedSet<String>) {
+    fn strike(&mut self, used: &BTreeSet<String>) {
         for name in used {
             self.needless.extend(self.exempt.contains(name.as_str()).then(|| name.clone()));
             self.missing.remove(name.as_str());

@@ -18,7 +18,7 @@ use crate::agenda::Agenda;
 use crate::disk::Disk;
 use crate::network::{HostId, Latency, Network};
 use crate::seed::Seed;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use villein_agent::Agent;
@@ -28,7 +28,6 @@ use villein_agent::io::{
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_sorted::{SortedMap, SortedSet};
 
 /// Bytes of the headers of Ethernet, IP and UDP.
 const DATAGRAM_HEADERS: u64 = 42;
@@ -87,9 +86,9 @@ pub struct World<E: Environment> {
     quick: Duration,
     agenda: Agenda<Event<E::Event>>,
     /// The next tick of each agent.
-    ticks: SortedSet<(Instant, HostId)>,
+    ticks: BTreeSet<(Instant, HostId)>,
     /// The host that was last added with each address.
-    routes: SortedMap<SocketAddr, HostId>,
+    routes: BTreeMap<SocketAddr, HostId>,
     streams: Streams,
 }
 
@@ -108,10 +107,10 @@ pub struct Host<L> {
     /// Contents of the events file.
     pub events: Vec<u8>,
     /// All other files, by their paths.
-    pub files: SortedMap<String, Text>,
+    pub files: BTreeMap<String, Text>,
     /// Those of them on which a process has a lock.
-    pub locked: SortedSet<String>,
-    unsynced: SortedMap<String, storage::Unsynced>,
+    pub locked: BTreeSet<String>,
+    unsynced: BTreeMap<String, storage::Unsynced>,
     pub(super) id: HostId,
     /// Whether it is on. If so, it refuses packets while no agent runs.
     pub has_power: bool,
@@ -122,9 +121,9 @@ pub struct Host<L> {
     /// Paths that begin with this cannot be written until then.
     pub(super) unwritable: (String, Instant),
     /// When each other host has last sent data on a connection that this one had opened.
-    pub(super) answered: SortedMap<HostId, Instant>,
+    pub(super) answered: BTreeMap<HostId, Instant>,
     /// The first such time since this was cleared.
-    pub(super) first_answered: SortedMap<HostId, Instant>,
+    pub(super) first_answered: BTreeMap<HostId, Instant>,
     /// Whether a firewall drops the connections that others open.
     pub is_firewalled: bool,
     /// Bytes that it has sent, with the headers of their packets.
@@ -232,8 +231,8 @@ impl<E: Environment> World<E> {
             inputs: 0,
             quick: Duration::from_millis(20),
             agenda: Agenda::default(),
-            ticks: SortedSet::new(),
-            routes: SortedMap::new(),
+            ticks: BTreeSet::new(),
+            routes: BTreeMap::new(),
             streams: Streams::default(),
         }
     }
@@ -256,9 +255,9 @@ impl<E: Environment> World<E> {
             clock_ahead: 0,
             snapshot: Disk::default(),
             events: Vec::new(),
-            files: SortedMap::new(),
-            locked: SortedSet::new(),
-            unsynced: SortedMap::new(),
+            files: BTreeMap::new(),
+            locked: BTreeSet::new(),
+            unsynced: BTreeMap::new(),
             id,
             has_power: true,
             log_delay: Duration::ZERO,
@@ -270,8 +269,8 @@ impl<E: Environment> World<E> {
             replica_frozen_until: Instant::ORIGIN,
             slow_link_until: Instant::ORIGIN,
             unwritable: Default::default(),
-            answered: SortedMap::new(),
-            first_answered: SortedMap::new(),
+            answered: BTreeMap::new(),
+            first_answered: BTreeMap::new(),
             is_firewalled: false,
             sent_bytes: 0,
             run: Run::default(),

@@ -2,10 +2,9 @@
 
 use super::{Environment, Event, Message, SLOW_LINK_DELAY, World};
 use crate::network::{HostId, Latency};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use villein_agent::io::{Conn, ConnEvent, ConnOp, Input, StreamId};
 use villein_core::time::{Duration, Instant};
-use villein_sorted::SortedMap;
 
 const REFUSED: &str = "connection refused";
 const RETRANSMISSION: Duration = Duration::from_millis(400);
@@ -21,7 +20,7 @@ pub(super) struct Streams {
     /// Both ends of each connection: the dialling one at an even index, the accepting one after it.
     ends: Vec<End>,
     /// Indices of the ends that an agent has open.
-    open: SortedMap<(HostId, StreamId), usize>,
+    open: BTreeMap<(HostId, StreamId), usize>,
 }
 
 struct End {
@@ -75,7 +74,7 @@ impl<E: Environment> World<E> {
 
     /// Closes the connections of an agent that has ended.
     pub(super) fn close_streams(&mut self, host: HostId) {
-        let ends = self.streams.open.take_if(|(of, _), _| *of == host);
+        let ends = self.streams.open.extract_if(.., |(of, _), _| *of == host).collect::<Vec<_>>();
         for (_, end) in ends {
             self.send_segment(end, Segment::Close);
         }

@@ -15,11 +15,11 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::gotext::quote;
 use villein_core::store::kv::{Conflict, Entry, Error, Found, Item, Limit, Op, Session, Verb};
 use villein_core::text::Text;
-use villein_sorted::SortedMap;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -153,7 +153,7 @@ impl Results {
                 (Item::Key(key, entry), Elements::Entries) => step.element(&pair((key, entry))),
                 (Item::Key(key, _), Elements::Names) => step.element(&String::from_utf8_lossy(key)),
                 (Item::Key(key, entry), Elements::OfTransaction) => {
-                    step.element(&SortedMap::from([("KV", pair((key, entry)))]));
+                    step.element(&BTreeMap::from([("KV", pair((key, entry)))]));
                 }
                 (Item::Session(one), Elements::Sessions(node))
                     if node.as_ref().is_none_or(|node| one.node == *node) =>

@@ -7,7 +7,6 @@ use crate::api::access::Grant;
 use crate::model::kv::cleaned;
 use villein_core::store::kv::{Found, Item, Op, Query, Scope, Verb};
 use villein_core::text::Text;
-use villein_sorted::StableSort;
 
 #[derive(Debug)]
 pub(super) struct Spellings {
@@ -45,7 +44,7 @@ impl Spellings {
         let name = if entries.iter().any(|(key, _)| key.starts_with(literal)) { literal } else { clean };
         entries.retain(|(key, _)| key.starts_with(name));
         // The tree `a/` has the keys of `a//` too.
-        entries.stable_sort_by_key(|(key, _)| *key);
+        entries.sort_by_key(|(key, _)| *key);
         entries.dedup_by_key(|(key, _)| *key);
         let items = entries.into_iter().map(|(key, entry)| Item::Key(key.clone(), entry.clone())).collect();
         let chosen = Found { items, ..*found };

@@ -14,7 +14,6 @@ use villein_core::coordinate::Coordinate;
 use villein_core::member::{Member, MemberHead};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::StableSort;
 
 #[derive(Debug)]
 pub(super) struct Members {
@@ -65,7 +64,7 @@ pub(in crate::api::http) fn matching(
         let mut rows: Vec<Row> = filter.candidates(node).into_iter().map(row).collect();
         if near.is_some() {
             let distance = |row: &Row| row.rtt_ms.unwrap_or(f64::INFINITY);
-            rows.stable_sort_by(|one, other| distance(one).total_cmp(&distance(other)));
+            rows.sort_by(|one, other| distance(one).total_cmp(&distance(other)));
         }
         let frame = Frame::compact(r#"{"members":["#, "]}\n");
         key.list(Contents::Members(Members { rows, filter: Some(filter), frame }))

@@ -19,10 +19,10 @@ use crate::render::instances::{self, Reasons};
 use crate::text::gojson::text;
 use crate::text::time::time;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use villein_core::text::Text;
 use villein_rpc::response::Status;
-use villein_sorted::SortedSet;
 
 /// The instances that a client asks for.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub(crate) struct Selection {
     name: Option<Text>,
     state: Option<Health>,
     /// Empty for all hosts.
-    hosts: SortedSet<Text>,
+    hosts: BTreeSet<Text>,
     is_brief: bool,
     has_history: bool,
     pub(in crate::api::http) wants_reasons: bool,

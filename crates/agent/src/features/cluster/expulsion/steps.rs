@@ -12,7 +12,6 @@ use villein_core::crypto::{Key, Keyring};
 use villein_core::limits::KEYS;
 use villein_core::text::Text;
 use villein_rpc::expel::Expel;
-use villein_sorted::StableSort;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -192,7 +191,7 @@ fn seal(hosts: &[Text], is_forced: bool, open: Option<&Seal>, cx: &Cx<'_>) -> Re
     if seal.hosts.len() > EXPELLED_HOSTS {
         return Err(format!("at most {EXPELLED_HOSTS} hosts can be named: name the voters among them"));
     }
-    seal.hosts.stable_sort();
+    seal.hosts.sort();
     Ok(if Some(&seal) == open { Vec::new() } else { vec![Write::Seal(Some(seal))] })
 }
 

@@ -11,12 +11,12 @@ use crate::features::dns::name;
 use crate::model::service::endpoint::Endpoint;
 use crate::model::service::{Health, Instance, Provider, SERVICES};
 use crate::model::tags::is_reserved;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use villein_core::catalog::Definition;
 use villein_core::member::{Status, Tags};
 use villein_core::text::Text;
-use villein_sorted::SortedSet;
 
 /// Tag with the port of the service that a member offers.
 const PORT: &str = "port";
@@ -98,9 +98,9 @@ impl Source {
     }
 
     /// The claims for its name, its duties and its tags.
-    pub(super) fn own_claims(&self, slot: u32) -> SortedSet<Claim> {
+    pub(super) fn own_claims(&self, slot: u32) -> BTreeSet<Claim> {
         let member = &self.provider.member;
-        let mut claims = SortedSet::new();
+        let mut claims = BTreeSet::new();
         let Some(host) = self.host(slot) else { return claims };
         let mut claim = |name: Option<Vec<u8>>, rank: Rank, gets_traffic: bool| {
             claims.extend(name.map(|name| Claim { name, rank, host: gets_traffic.then_some(host) }));

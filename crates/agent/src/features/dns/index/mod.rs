@@ -17,12 +17,11 @@ use self::claims::Rank;
 use self::names::{Meaning, Name};
 use super::name;
 use crate::model::service::SERVICES;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// Label below which services have their names, as if it were a tag.
 const SERVICE: &[u8] = b"service";
@@ -70,14 +69,14 @@ pub(super) struct Index {
     slots: Vec<Slot>,
     /// The slots of forgotten members.
     free: Vec<u32>,
-    by_name: SortedMap<Text, u32>,
-    by_ip: SortedSet<(IpAddr, u32)>,
+    by_name: BTreeMap<Text, u32>,
+    by_ip: BTreeSet<(IpAddr, u32)>,
     /// The ports of the instances that have addresses of their own, by address, slot and position.
     elsewhere: BTreeMap<(IpAddr, u32, u32), u16>,
     /// The names of external hosts, by slot and position.
-    externals: SortedMap<(u32, u32), Vec<u8>>,
+    externals: BTreeMap<(u32, u32), Vec<u8>>,
     /// The labels of members that look like those of addresses.
-    taken_labels: SortedSet<Vec<u8>>,
+    taken_labels: BTreeSet<Vec<u8>>,
     /// An [`Entry`] of an earlier generation is out of date.
     generation: u64,
     /// Whether the catalog is still being loaded.
@@ -134,7 +133,7 @@ impl Index {
     pub(super) fn at(&self, ip: IpAddr) -> impl Iterator<Item = &[u8]> {
         let slots = self.members_at(ip).map(|(slot, _)| &self.slots[slot as usize]);
         let mut named: Vec<&Slot> = slots.filter(|slot| slot.label_length > 0).collect();
-        named.stable_sort_by(|one, other| one.order().cmp(&other.order()));
+        named.sort_by(|one, other| one.order().cmp(&other.order()));
         named.into_iter().map(|slot| &slot.name[..slot.label_length])
     }
 

@@ -312,7 +312,7 @@ fn index_after_any_changes_answers_like_a_new_one() {
 
     let mut rng = Rng::new([7; 32]);
     let mut index = Index::default();
-    let mut present = SortedMap::new();
+    let mut present = BTreeMap::new();
     for step in 0..1000 {
         let name = pick(&mut rng, &["a", "A", "a.x", "a.y", "b", "addr-0a000001"]);
         let source = (rng.below(4) > 0).then(|| random_source(name, &mut rng));

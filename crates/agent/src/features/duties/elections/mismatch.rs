@@ -2,6 +2,8 @@
 //!
 //! Invariant: only the hosts without a quorum hold back. No lease of the voters depends on this.
 
+use std::collections::BTreeSet;
+
 use super::Elections;
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
@@ -13,13 +15,12 @@ use crate::model::presence::Presence;
 use villein_core::command::Command;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::SortedSet;
 
 impl Elections {
     /// Says which duties this host offers with a quorum, to the hosts that offer them without one.
     pub(super) fn send_quorum_offers(&mut self, offers: &OfferTable, now: Instant, cx: &mut Cx<'_>) {
         let names = cx.settings.dynamic.duties_with_quorum().map(|rule| &rule.name);
-        let disputed: SortedSet<Text> =
+        let disputed: BTreeSet<Text> =
             names.filter(|duty| offers.electors(duty).next().is_some()).cloned().collect();
         if disputed == self.disputed && now < self.dispute_at {
             return;

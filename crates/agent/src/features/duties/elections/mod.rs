@@ -19,6 +19,7 @@ use crate::model::leaders::OUTRANKED;
 use crate::model::peer::PeerMessage;
 use crate::model::problem::listed;
 use crate::text::escape;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::election::{Action, Advert, Bid, Cause, Election, Input, Lease, LeaseNumber, Role};
@@ -32,15 +33,14 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::request::Resume;
 use villein_rpc::response::{Held, LeaseRecord};
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug)]
 pub(super) struct Elections {
     rng: Rng,
     /// Those in which this host takes part, by duty.
-    own: SortedMap<Text, OwnElection>,
+    own: BTreeMap<Text, OwnElection>,
     /// The duties that need a quorum here but not elsewhere, and when the other hosts are told so next.
-    disputed: SortedSet<Text>,
+    disputed: BTreeSet<Text>,
     dispute_at: Instant,
     /// Earliest time at which a failed member is dialled because its advert has arrived.
     rejoin_at: Instant,
@@ -62,8 +62,8 @@ impl Elections {
     pub(super) fn new(seed: [u8; 32]) -> Elections {
         Elections {
             rng: Rng::new(seed),
-            own: SortedMap::new(),
-            disputed: SortedSet::new(),
+            own: BTreeMap::new(),
+            disputed: BTreeSet::new(),
             dispute_at: Instant::ORIGIN,
             rejoin_at: Instant::ORIGIN,
         }

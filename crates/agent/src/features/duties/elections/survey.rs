@@ -11,28 +11,28 @@ use crate::limits::{ELECTION_HOSTS, OFFER_REASON, OVERLAP_REPORTED};
 use crate::model::elections::ElectionView;
 use crate::model::peer::{Offer, trailer};
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use villein_core::election::Role;
 use villein_core::limits::LEASES_WANTED;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_rpc::response::{Duty, Holder};
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// What this host knows before the others have answered.
 #[derive(Debug)]
 pub(in crate::features::duties) struct Survey {
     /// The hosts of each election.
-    electors: SortedMap<Text, Vec<Text>>,
+    electors: BTreeMap<Text, Vec<Text>>,
     own: Vec<ElectionView>,
 }
 
 /// The views of one election, by host.
-type Views = SortedMap<Text, ElectionView>;
+type Views = BTreeMap<Text, ElectionView>;
 
 impl Duties {
     pub(in crate::features::duties) fn survey(&self, cx: &Cx<'_>) -> Survey {
         let offers = &self.offers.table;
-        let mut electors: SortedMap<Text, Vec<Text>> = offers
+        let mut electors: BTreeMap<Text, Vec<Text>> = offers
             .listed_duties()
             .map(|duty| (duty.clone(), offers.electors(duty).cloned().collect()))
             .collect();
@@ -57,7 +57,7 @@ impl Duties {
 
 impl Survey {
     pub(in crate::features::duties) fn hosts_to_ask(&self, cx: &Cx<'_>) -> impl Iterator<Item = Member> {
-        let hosts: SortedSet<&Text> = self.electors.values().flatten().collect();
+        let hosts: BTreeSet<&Text> = self.electors.values().flatten().collect();
         let others = hosts
             .into_iter()
             .filter(|host| ***host != *cx.node.name())
@@ -73,7 +73,7 @@ impl Survey {
         answers: &Answers,
         cx: &Cx<'_>,
     ) {
-        let mut all: SortedMap<Text, Views> =
+        let mut all: BTreeMap<Text, Views> =
             self.electors.keys().map(|duty| (duty.clone(), Views::new())).collect();
         if all.is_empty() && self.own.is_empty() {
             return;
@@ -87,10 +87,10 @@ impl Survey {
             }
         }
         for (name, views) in all {
-            let hosts: SortedSet<&Text> =
+            let hosts: BTreeSet<&Text> =
                 self.electors.get(&name).into_iter().flatten().chain(views.keys()).collect();
-            let at_voters = with_quorum.get(&name).into_iter().flat_map(SortedMap::keys);
-            let others: SortedSet<&Text> =
+            let at_voters = with_quorum.get(&name).into_iter().flat_map(BTreeMap::keys);
+            let others: BTreeSet<&Text> =
                 views.values().flat_map(|view| &view.with_quorum).chain(at_voters).collect();
             if !others.is_subset(&hosts) && !views.is_empty() {
                 let others = others.difference(&hosts).copied().cloned().collect();
@@ -101,7 +101,7 @@ impl Survey {
                 add(summary, &name, &hosts, &views, cx);
             }
         }
-        summary.duties.leases.stable_sort_by(|one, other| one.name.cmp(&other.name));
+        summary.duties.leases.sort_by(|one, other| one.name.cmp(&other.name));
     }
 }
 
@@ -114,7 +114,7 @@ fn views_in(answer: &[u8]) -> Option<Vec<ElectionView>> {
     Some(views.into_iter().filter(is_sound).take(LEASES_WANTED).collect())
 }
 
-fn add(summary: &mut Summary, name: &Text, hosts: &SortedSet<&Text>, views: &Views, cx: &Cx<'_>) {
+fn add(summary: &mut Summary, name: &Text, hosts: &BTreeSet<&Text>, views: &Views, cx: &Cx<'_>) {
     let mut duty = Duty { name: name.clone(), ..Duty::default() };
     let (mut standbys, mut ages) = (Vec::new(), Vec::new());
     for &host in hosts {
@@ -131,9 +131,9 @@ fn add(summary: &mut Summary, name: &Text, hosts: &SortedSet<&Text>, views: &Vie
         let recorded = cx.leaders.live(cx.node).filter(|(led, _)| *led == name);
         duty.holders.extend(recorded.map(|(_, leader)| Holder { node: leader.name, number: 0, seconds: 0 }));
     }
-    standbys.stable_sort();
+    standbys.sort();
     duty.waiting = standbys.into_iter().map(|(_, host)| host).collect();
-    ages.stable_sort();
+    ages.sort();
     let overlap = ages.into_iter().nth_back(1).filter(|age| *age >= OVERLAP_REPORTED);
     summary.overlaps.extend(overlap.map(|time| (name.clone(), time)));
 

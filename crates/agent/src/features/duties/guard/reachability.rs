@@ -6,8 +6,8 @@
 use super::state::GuardState;
 use super::{Nanos, SECOND};
 use crate::model::floating::{KernelEvent, KernelRequest};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
-use villein_sorted::SortedMap;
 
 /// Time between two probes, and the time that each has for its answer.
 const INTERVAL: Nanos = 2 * SECOND;
@@ -19,7 +19,7 @@ pub(super) struct Reachability {
     /// Time of the next probe, while another host leads.
     probe_at: Option<Nanos>,
     /// Each address that has ever answered, with the number of probes since its last answer.
-    probes: SortedMap<IpAddr, u32>,
+    probes: BTreeMap<IpAddr, u32>,
 }
 
 impl Reachability {

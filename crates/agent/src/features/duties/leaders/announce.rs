@@ -7,16 +7,16 @@ use crate::cx::Cx;
 use crate::limits::{LEADER_ANNOUNCEMENTS, SPREAD_AT_ONCE, SPREAD_PAUSE};
 use crate::model::leaders::{Table, Term, TermId};
 use crate::model::peer::PeerMessage;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::limits::LEASE_PACKET;
 use villein_core::member::MemberHead;
 use villein_core::time::Instant;
-use villein_sorted::SortedMap;
 
 #[derive(Debug, Default)]
 pub(super) struct Announcer {
     /// The terms to send, each with the number of members that it has been sent to, counting repetitions.
-    sent: SortedMap<TermId, usize>,
+    sent: BTreeMap<TermId, usize>,
     peers: Vec<SocketAddr>,
     /// Position of the next batch in `peers`.
     cursor: usize,

@@ -25,24 +25,24 @@ use crate::limits::{MOVE_SETTLE, SPREAD_AT_ONCE};
 use crate::model::leaders::{Table, Term, TermId};
 use crate::model::peer::PeerMessage;
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::member::{MemberHead, Status};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
-use villein_sorted::SortedMap;
 
 #[derive(Debug)]
 pub(super) struct Replica {
     pub(super) table: Table,
     /// Moves since this agent started, by duty.
-    pub(super) counts: SortedMap<Text, MoveCounts>,
+    pub(super) counts: BTreeMap<Text, MoveCounts>,
     phase: Phase,
     announcer: Announcer,
     repair: Repair,
     /// New terms, each with the time at which its move is logged even without a reason.
-    unlogged: SortedMap<TermId, Instant>,
+    unlogged: BTreeMap<TermId, Instant>,
     save_at: Option<Instant>,
     /// Time at which this host ends those of its terms that no guard holds.
     expire_at: Option<Instant>,
@@ -68,11 +68,11 @@ impl Replica {
     pub(super) fn new(seed: [u8; 32]) -> Replica {
         Replica {
             table: Table::default(),
-            counts: SortedMap::new(),
+            counts: BTreeMap::new(),
             phase: Phase::Off,
             announcer: Announcer::default(),
             repair: Repair::new(seed),
-            unlogged: SortedMap::new(),
+            unlogged: BTreeMap::new(),
             save_at: None,
             expire_at: None,
             downtime: None,

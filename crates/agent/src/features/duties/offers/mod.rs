@@ -16,11 +16,11 @@ use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::limits::{LEASES_LISTED, OFFER_REASON, OFFERS_AT_ONCE, PROBLEM_NAMES};
 use crate::model::peer::{Offer, PeerMessage};
+use std::collections::BTreeMap;
 use villein_core::command::Command;
 use villein_core::limits::LEASE_NAME;
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
-use villein_sorted::{SortedMap, StableSort};
 
 /// Offers of this host, and those that it knows of.
 #[derive(Debug, Default)]
@@ -76,7 +76,7 @@ impl Offers {
             self.own.iter().map(|offer| (cx.node.name().into(), offer.clone())).collect();
 
         let mut reports = self.table.reports(cx);
-        reports.stable_sort_by_key(|(host, _)| *host);
+        reports.sort_by_key(|(host, _)| *host);
         for (host, offer) in reports {
             let offer = match MemberHead::named(cx.node, host).map(|member| member.status) {
                 Some(Status::Alive) => offer.clone(),
@@ -88,7 +88,7 @@ impl Offers {
             all.push((host.clone(), offer));
         }
 
-        let mut alike = SortedMap::<(Text, Text), usize>::new();
+        let mut alike = BTreeMap::<(Text, Text), usize>::new();
         all.retain(|(_, offer)| {
             let count = alike.entry((offer.name.clone(), offer.why.clone())).or_default();
             *count += 1;
@@ -105,7 +105,7 @@ impl Duties {
     pub(super) fn send_offers(&mut self, takes_work: bool, cx: &mut Cx<'_>) {
         let mut names: Vec<&Text> = cx.settings.dynamic.duty_names().collect();
         names.extend(self.guards.stuck());
-        names.stable_sort();
+        names.sort();
         names.dedup();
         let offer = |name: &Text| {
             let refused = || self.clients.values().find(|client| client.name == *name)?.blocker.as_deref();

@@ -11,16 +11,16 @@ use crate::limits::{
 };
 use crate::model::marker::Marker;
 use crate::model::peer::Offer;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::catalog::{List, Lists, Size};
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
-use villein_sorted::{SortedMap, SortedSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct OfferTable {
-    duties: SortedMap<Text, Hosts>,
+    duties: BTreeMap<Text, Hosts>,
     /// Grows with each new list that has or had an offer.
     pub(crate) list_changes: u64,
     /// No message expires before this time.
@@ -35,13 +35,13 @@ pub(crate) struct OfferTable {
 #[derive(Debug, Default)]
 struct Hosts {
     /// Their lists offer it with a quorum. Only releases since 0.7 have that marker.
-    with_quorum: SortedSet<Text>,
+    with_quorum: BTreeSet<Text>,
     /// Their lists offer it without a quorum.
-    without_quorum: SortedSet<Text>,
+    without_quorum: BTreeSet<Text>,
     /// They have sent `Offers` to this voter.
-    reports: SortedMap<Text, Report>,
+    reports: BTreeMap<Text, Report>,
     /// They have sent `QuorumOffer`, because this host offers the duty without a quorum.
-    objections: SortedMap<Text, Validity>,
+    objections: BTreeMap<Text, Validity>,
 }
 
 #[derive(Debug)]
@@ -198,7 +198,7 @@ impl OfferTable {
 
     /// The hosts of a duty whose addresses are known, grouped by those. It is empty if no host has an address.
     pub(crate) fn addresses(&self, duty: &Text, lists: &Lists) -> Vec<AddressSet> {
-        let mut sets = SortedMap::<_, Vec<Text>>::new();
+        let mut sets = BTreeMap::<_, Vec<Text>>::new();
         for host in self.listed_hosts(duty) {
             if let Some(ips) = lists.get(host).and_then(|list| announced_addresses(list, duty)) {
                 sets.entry(ips).or_default().push(host.clone());
@@ -222,8 +222,8 @@ impl OfferTable {
     }
 
     /// The hosts that hold back the election of a duty, because they offer it with a quorum.
-    pub(crate) fn objectors(&self, duty: &Text, cx: &Cx<'_>) -> SortedSet<&Text> {
-        let Some(hosts) = self.duties.get(duty) else { return SortedSet::new() };
+    pub(crate) fn objectors(&self, duty: &Text, cx: &Cx<'_>) -> BTreeSet<&Text> {
+        let Some(hosts) = self.duties.get(duty) else { return BTreeSet::new() };
         let current = hosts.objections.iter().filter(|(host, validity)| validity.is_current(host, cx));
 
         // A datagram can arrive after the list that supersedes it.

@@ -2,6 +2,8 @@
 //!
 //! Invariant: the contents come from the same functions as those of [`make`](GeneratedFile::make).
 
+use std::collections::BTreeSet;
+
 use super::{GeneratedFile, Rendered};
 use crate::config::entry::file::Source;
 use crate::cx::Cx;
@@ -15,7 +17,6 @@ use crate::render::Form;
 use crate::render::extras::{Extras, reads_values};
 use crate::render::selector::Chosen;
 use crate::render::template::Template;
-use villein_sorted::SortedSet;
 
 /// What a render yields.
 #[derive(Debug)]
@@ -24,7 +25,7 @@ pub(in crate::features::files) struct Draft {
     /// `None` for the value of a key.
     pub(in crate::features::files) members: Option<usize>,
     /// The services of which it shows a healthy instance.
-    pub(in crate::features::files) services: SortedSet<ServiceName>,
+    pub(in crate::features::files) services: BTreeSet<ServiceName>,
     pub(in crate::features::files) warnings: Vec<String>,
 }
 
@@ -90,7 +91,7 @@ impl GeneratedFile {
             }
             (Source::Key(key), _) => {
                 let bytes = self.copy(&key.clone(), cx)?;
-                return Ok(Draft { bytes, members: None, services: SortedSet::new(), warnings: Vec::new() });
+                return Ok(Draft { bytes, members: None, services: BTreeSet::new(), warnings: Vec::new() });
             }
         };
 
@@ -115,7 +116,7 @@ impl GeneratedFile {
     }
 
     /// The services of which a render has been given a healthy instance.
-    fn offered_services(&self, chosen: &Chosen, extras: &Extras) -> SortedSet<ServiceName> {
+    fn offered_services(&self, chosen: &Chosen, extras: &Extras) -> BTreeSet<ServiceName> {
         let in_service = chosen.services.iter().filter(|(_, host)| host.takes_work());
         let mut names: Vec<String> = in_service.map(|(name, _)| name.clone()).collect();
         names.extend(extras.healthy_services().map(str::to_owned));

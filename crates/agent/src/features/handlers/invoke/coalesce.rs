@@ -4,9 +4,10 @@
 //! failure it missed. The coalesced events give such a handler the same list as the original ones. Invariant: there is at
 //! most one coalesced event of each kind, and leaves come before joins.
 
+use std::collections::BTreeMap;
+
 use crate::features::handlers::script::Job;
 use villein_core::member::MemberEventKind as Kind;
-use villein_sorted::SortedMap;
 
 /// Order of the combined events.
 pub(super) const ORDER: [Kind; 5] = [Kind::Leave, Kind::Failed, Kind::Reap, Kind::Join, Kind::Update];
@@ -47,7 +48,7 @@ impl<'a> PendingChanges<'a> {
 
 /// Combines these member events into few with the same result.
 pub(super) fn fold<'a>(jobs: impl Iterator<Item = (Kind, &'a [u8])>) -> Vec<Job> {
-    let mut owed: SortedMap<&[u8], PendingChanges<'_>> = SortedMap::new();
+    let mut owed: BTreeMap<&[u8], PendingChanges<'_>> = BTreeMap::new();
     for (kind, lines) in jobs {
         for line in lines.split_inclusive(|&byte| byte == b'\n') {
             // Names contain no tabs here, because these are escaped.

@@ -17,6 +17,8 @@ mod queue;
 mod restore;
 mod run;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::cx::ids::ChildOwner;
 use crate::limits::HANDLER_FAULT_MEMORY;
 
@@ -35,14 +37,13 @@ use crate::model::contact::Contact;
 use crate::model::service::{Health, Instance, changes};
 use villein_core::member::Event;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// All handlers with their waiting events and running scripts.
 #[derive(Debug)]
 pub(crate) struct Handlers {
     /// The lanes of the handlers, in the order of the configuration.
     queues: Vec<HandlerQueue>,
-    runs: SortedMap<ChildId, Run>,
+    runs: BTreeMap<ChildId, Run>,
     next_lane: u64,
     /// Number of the next event.
     next_number: u64,
@@ -50,13 +51,13 @@ pub(crate) struct Handlers {
     events_file: EventsWriter,
     /// Fingerprints of the user events in the events file of a killed agent. Its snapshot is written later than that file,
     /// so the node may deliver them again.
-    inherited: SortedSet<u64>,
+    inherited: BTreeSet<u64>,
     /// The instances in the previous agent's events file, until this one reports them.
     pub(super) inherited_services: Reported,
     /// The instances that this agent has reported since the state files were last up to date.
     pub(super) unsaved_services: Reported,
     /// Time and end of the last run, by program, if that run has failed.
-    pub(super) failures: SortedMap<String, (Instant, String)>,
+    pub(super) failures: BTreeMap<String, (Instant, String)>,
 }
 
 impl Handlers {
@@ -65,15 +66,15 @@ impl Handlers {
         let lanes = (0..).zip(handlers).map(|(id, handler)| HandlerQueue::new(id, handler)).collect();
         Handlers {
             queues: lanes,
-            runs: SortedMap::new(),
+            runs: BTreeMap::new(),
             next_lane: handlers.len() as u64,
             next_number: 0,
             answers: HandlerAnswers::default(),
             events_file: EventsWriter::new(seed),
-            inherited: SortedSet::new(),
+            inherited: BTreeSet::new(),
             inherited_services: Reported::default(),
             unsaved_services: Reported::default(),
-            failures: SortedMap::new(),
+            failures: BTreeMap::new(),
         }
     }
 

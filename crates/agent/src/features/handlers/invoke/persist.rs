@@ -3,6 +3,8 @@
 //! Decides when the events file gets a record, and when it is rewritten; [`events_file`] defines the format. Invariant: the
 //! driver has the record of a script's start before the script is started.
 
+use std::collections::BTreeSet;
+
 use crate::config::entry::handler::Handler;
 use crate::cx::Cx;
 use crate::cx::faults::{FailedFile, Fault};
@@ -13,7 +15,6 @@ use crate::limits::{EVENTS_FILE_BYTES, EVENTS_FILE_DEAD, EVENTS_FILE_RETRY};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_sorted::SortedSet;
 
 /// Writer of the events file.
 #[derive(Debug)]
@@ -23,7 +24,7 @@ pub(super) struct EventsWriter {
     /// Records that the driver does not have yet.
     records: Vec<u8>,
     /// Handlers that the file names.
-    named: SortedSet<u64>,
+    named: BTreeSet<u64>,
     /// Bytes of the file, and how many it had when it was last written anew.
     size: usize,
     base: usize,
@@ -48,7 +49,7 @@ impl EventsWriter {
             mark,
             state: State::Absent,
             records: Vec::new(),
-            named: SortedSet::new(),
+            named: BTreeSet::new(),
             size: 0,
             base: 0,
             failed: None,

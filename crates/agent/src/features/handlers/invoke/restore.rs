@@ -16,9 +16,9 @@ use crate::io::Process;
 use crate::limits::HANDLER_INTERRUPTIONS;
 use crate::model::service::Health;
 use crate::text::escape;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::note::Level;
-use villein_sorted::{SortedMap, StableSort};
 
 impl Handlers {
     /// Takes over what the events file says, and keeps events from now on. Scripts that still run are waited for. Then
@@ -36,7 +36,7 @@ impl Handlers {
         }
         let places = self.places(&handlers);
         let (mut unanswered, mut overtaken) = (Vec::new(), Vec::new());
-        let mut unwanted: SortedMap<u64, Vec<String>> = SortedMap::new();
+        let mut unwanted: BTreeMap<u64, Vec<String>> = BTreeMap::new();
         let (mut last, mut count) = (None, 0);
         for ((old, lane), pending) in events {
             if last.replace(old) != Some(old) {
@@ -88,8 +88,8 @@ impl Handlers {
 
     /// Places of the handlers of an earlier agent among those of this one: those of the same filter and command, and then
     /// each other one of the same filter, as after a reload.
-    fn places(&self, before: &SortedMap<u64, Handler>) -> SortedMap<u64, usize> {
-        let mut places = SortedMap::new();
+    fn places(&self, before: &BTreeMap<u64, Handler>) -> BTreeMap<u64, usize> {
+        let mut places = BTreeMap::new();
         for needs_command in [true, false] {
             for (place, lane) in self.queues.iter().enumerate() {
                 let is_it = |handler: &Handler| {
@@ -157,7 +157,7 @@ impl Handlers {
             .iter()
             .flat_map(|lane| lane.waiting().map(move |waiting| ((lane.id, &lane.handler), waiting)));
         let mut all: Vec<_> = running.chain(waiting).collect();
-        all.stable_sort_by_key(|(_, event)| event.number);
+        all.sort_by_key(|(_, event)| event.number);
         // Handlers that wait for the same event share its bytes.
         let is_same = |one: &Waiting, other: &Waiting| {
             (one.number, one.interrupted) == (other.number, other.interrupted)

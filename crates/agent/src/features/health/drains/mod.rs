@@ -8,6 +8,8 @@
 
 mod registrations;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::saved::{Author, Origin, SavedDrain, SavedService};
 use super::timer::{Now, Timer};
 use crate::config::entry::service::{ServiceRule, Source};
@@ -15,7 +17,6 @@ use crate::limits::{ABSENT_DRAIN, ABSENT_DRAINS};
 use crate::model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK, Removal};
 use crate::model::service::ServiceName;
 use villein_core::time::Duration;
-use villein_sorted::{SortedMap, SortedSet, StableSort};
 
 /// Precedes the name of a service in the snapshot if its drain outlasts its instances.
 const LASTING: char = '*';
@@ -23,8 +24,8 @@ const LASTING: char = '*';
 /// Drains by their targets. A target is the name of a service, or [`INSTANCE_MARK`] and the ID of an instance.
 #[derive(Debug, Default)]
 pub(super) struct Drains {
-    services: SortedMap<ServiceName, ServiceDrain>,
-    instances: SortedMap<String, SavedDrain>,
+    services: BTreeMap<ServiceName, ServiceDrain>,
+    instances: BTreeMap<String, SavedDrain>,
 }
 
 #[derive(Debug, Default)]
@@ -33,7 +34,7 @@ struct ServiceDrain {
     /// Whether the service has had a container or a registration.
     is_lasting: bool,
     /// The name as its instances spell it. Releases before 0.5 need a drain for each.
-    spellings: SortedSet<String>,
+    spellings: BTreeSet<String>,
 }
 
 /// Why a drain has ended by itself.
@@ -226,7 +227,7 @@ impl Drains {
         let mut followed: Vec<_> =
             std::mem::take(&mut self.instances).into_iter().filter_map(follow).collect();
         // A renamed container may meet a drain of its new ID. The later end counts.
-        followed.stable_sort_by_key(|(_, saved)| saved.drain.until.unwrap_or(i64::MAX));
+        followed.sort_by_key(|(_, saved)| saved.drain.until.unwrap_or(i64::MAX));
         self.instances.extend(followed);
 
         if complete.is_some() {
@@ -278,7 +279,7 @@ fn advance<'a>(
         timers.extend(saved.advance(now).map(|left| (left, target.clone(), Expiry::TimeOver)));
         absent.extend(saved.absence.as_mut().map(|timer| (timer.advance(now), target)));
     }
-    absent.stable_sort();
+    absent.sort();
     let excess = absent.drain(..absent.len().saturating_sub(ABSENT_DRAINS));
     timers.extend(excess.map(|(_, target)| (Duration::ZERO, target, Expiry::TooManyAbsent)));
     timers.extend(absent.into_iter().map(|(left, target)| (left, target, Expiry::AbsentTooLong)));

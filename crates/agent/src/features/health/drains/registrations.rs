@@ -5,15 +5,16 @@
 //!
 //! Invariant: a registration that was drained by its ID stays drained, whichever address, twins or instance it gets.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Drains;
 use crate::config::entry::service::ServiceRule;
 use crate::features::health::saved::{Origin, SavedDrain};
 use crate::model::drain::DrainKind;
-use villein_sorted::{SortedMap, SortedSet};
 
 impl Drains {
     /// Keeps each drain with its instance, although a registration elsewhere has the ID under which it is stored.
-    pub(in crate::features::health) fn on_renamed(&mut self, new_ids: &SortedMap<String, String>) {
+    pub(in crate::features::health) fn on_renamed(&mut self, new_ids: &BTreeMap<String, String>) {
         for (key, saved) in self.instances.iter_mut().filter(|(_, saved)| covers_twins(saved)) {
             if let Some(new) = new_ids.get(key).filter(|_| saved.follows.is_empty()) {
                 saved.set_followed(key, [new.clone()].into());
@@ -26,7 +27,8 @@ impl Drains {
         &mut self,
         rules: &(impl Iterator<Item = &'a ServiceRule> + Clone),
     ) {
-        for (key, saved) in self.instances.take_if(|_, saved| covers_twins(saved)) {
+        for (key, saved) in self.instances.extract_if(.., |_, saved| covers_twins(saved)).collect::<Vec<_>>()
+        {
             let ids = saved.followed(&key);
             let mut present: Vec<_> = rules.clone().filter(|rule| ids.contains(&rule.endpoint.id)).collect();
             let mut absent = ids;
@@ -56,7 +58,7 @@ impl Drains {
 
     /// Stores the drain of the registration `id` under `key`. If it meets another drain there, the later end counts.
     fn merge(&mut self, key: &str, id: &str, mut saved: SavedDrain) {
-        let mut followed = SortedSet::new();
+        let mut followed = BTreeSet::new();
         if let Some(known) = self.instances.remove(key) {
             followed = known.followed(key);
             // An ordinary drain covers the most, and needs the most rights to end.

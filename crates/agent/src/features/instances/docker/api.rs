@@ -3,12 +3,13 @@
 //! Requests are HTTP/1.0, so a body ends with its connection and has no chunks. Paths have the version that the daemon
 //! names, because each refuses those that it finds too old. These fields are the same since API 1.24.
 
+use std::collections::BTreeMap;
+
 use crate::limits::HTTP_HEADERS;
 use crate::text::escape;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
-use villein_sorted::SortedMap;
 
 /// The events that can change an instance. The `exec` events of each `HEALTHCHECK` are not among them.
 const EVENTS: [&str; 10] =
@@ -161,17 +162,17 @@ objects! {
         status: String = "Status",
     }
     Config {
-        labels: SortedMap<String, String> = "Labels",
+        labels: BTreeMap<String, String> = "Labels",
         env: Vec<String> = "Env",
         stop_signal: String = "StopSignal",
-        exposed: SortedMap<String, Option<SortedMap<String, String>>> = "ExposedPorts",
+        exposed: BTreeMap<String, Option<BTreeMap<String, String>>> = "ExposedPorts",
     }
     HostConfig {
         network_mode: String = "NetworkMode",
         is_auto_removed: bool = "AutoRemove",
     }
     Network {
-        ports: SortedMap<String, Option<Vec<Binding>>> = "Ports",
+        ports: BTreeMap<String, Option<Vec<Binding>>> = "Ports",
     }
     Binding {
         ip: String = "HostIp",

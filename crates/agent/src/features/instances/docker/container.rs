@@ -21,10 +21,10 @@ use crate::model::service::is_name;
 use crate::text::time::time;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use villein_core::time::Instant;
 use villein_rpc::instances::Register;
-use villein_sorted::{SortedMap, SortedSet};
 
 const SIGKILL: u8 = 9;
 const SIGTERM: u8 = 15;
@@ -95,7 +95,7 @@ pub(super) struct Container {
     pub(super) unreadable: Option<Unreadable>,
     stop_signal: u8,
     /// The signals that it has got, each with its last time, until an inspection says which one stops it.
-    signals: SortedMap<u8, i64>,
+    signals: BTreeMap<u8, i64>,
     /// Whether Docker has been told to stop this run.
     is_stopped: bool,
     /// Until when it is expected to exit, after a signal.
@@ -303,7 +303,7 @@ impl Container {
     }
 
     /// `resolved` has the references with `@docker` that work.
-    pub(super) fn notes(&self, resolved: &SortedSet<String>, cx: &Cx<'_>) -> Vec<Note> {
+    pub(super) fn notes(&self, resolved: &BTreeSet<String>, cx: &Cx<'_>) -> Vec<Note> {
         let mut notes = self.notes.clone();
         if !self.is_announced() {
             return notes;

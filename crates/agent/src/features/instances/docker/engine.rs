@@ -7,6 +7,8 @@
 //! Invariants: one request is under way beside the stream of events. While the daemon does not answer, its containers stay,
 //! but are not verified.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::api::{self, Config, Daemon, Details, Event, Image, LibpodDetails, Query, Summary};
 use super::container::Container;
 use super::labels::{self, Labels};
@@ -19,7 +21,6 @@ use crate::model::drain::{Removal, fingerprint};
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// What is known of one daemon, and the conversation with it.
 #[derive(Debug, Default)]
@@ -27,9 +28,9 @@ pub(super) struct Engine {
     pub(super) socket: String,
     trusts_images: bool,
     daemon: Daemon,
-    pub(super) containers: SortedMap<String, Container>,
+    pub(super) containers: BTreeMap<String, Container>,
     /// The configuration of each image that a labelled container uses; `None` if the image is gone.
-    pub(super) images: SortedMap<String, Option<Config>>,
+    pub(super) images: BTreeMap<String, Option<Config>>,
     last_id: u64,
     /// The stream of events or the ping before it, or the time to open it.
     events: Option<Exchange>,
@@ -74,7 +75,7 @@ impl Engine {
         socket: String,
         trusts_images: bool,
         last_id: u64,
-        containers: SortedMap<String, Container>,
+        containers: BTreeMap<String, Container>,
     ) -> Engine {
         let mut engine = Engine { socket, trusts_images, containers, last_id, ..Engine::default() };
         engine.on_gap();
@@ -82,7 +83,7 @@ impl Engine {
     }
 
     /// Ends the conversation, and returns the containers.
-    pub(super) fn close(self, cx: &mut Cx<'_>) -> SortedMap<String, Container> {
+    pub(super) fn close(self, cx: &mut Cx<'_>) -> BTreeMap<String, Container> {
         for exchange in [self.events, self.request].into_iter().flatten() {
             cx.out.unix_close(exchange.id);
         }
@@ -355,7 +356,7 @@ impl Engine {
 
     fn on_list(&mut self, list: &[Summary], now: Instant) {
         let is_outdated = self.next_round <= now;
-        let ids: SortedSet<&String> = list.iter().map(|summary| &summary.id).collect();
+        let ids: BTreeSet<&String> = list.iter().map(|summary| &summary.id).collect();
         // One that only an event has named may be newer than the list.
         let gone = self
             .containers
@@ -364,7 +365,7 @@ impl Engine {
         for id in gone.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.forget(&id);
         }
-        let images: SortedSet<&String> = list.iter().map(|summary| &summary.image).collect();
+        let images: BTreeSet<&String> = list.iter().map(|summary| &summary.image).collect();
         self.images.retain(|id, _| images.contains(id));
         for summary in list {
             if let Some(container) =

@@ -12,12 +12,12 @@ use crate::model::domain::LABEL;
 use crate::model::service::is_name;
 use crate::model::traefik::ENABLE as TRAEFIK;
 use crate::text::suggest::nearest;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use villein_core::gotext::quote;
 use villein_core::member::Tags;
 use villein_rpc::instances::Register;
-use villein_sorted::{SortedMap, SortedSet};
 
 const SERVICE: &str = "villein.service";
 const SERVICES: &str = "villein.services.";
@@ -96,7 +96,7 @@ type Wanted = (Port, Register);
 
 /// The labels of a container, and its variables of registrator.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Labels<'a>(SortedMap<&'a str, &'a str>);
+pub(super) struct Labels<'a>(BTreeMap<&'a str, &'a str>);
 
 impl<'a> Labels<'a> {
     /// Those that count. With an `image`, a label that it has with the same value is inherited, and counts only if the
@@ -262,7 +262,7 @@ impl<'a> Labels<'a> {
 
     /// The instances of `villein.services.NAME.…`.
     fn further_services(&self, common: &Register) -> Result<Vec<Wanted>, String> {
-        let names: SortedSet<&str> =
+        let names: BTreeSet<&str> =
             self.with_prefix(SERVICES).filter_map(|(rest, _)| rest.split('.').next()).collect();
         let instance = |name: &str| {
             let (prefix, label) = (format!("{SERVICES}{name}."), format!("{SERVICES}{name}.port"));
@@ -323,7 +323,7 @@ impl<'a> Labels<'a> {
 
     /// One instance for each named port. A name for all ports gets the port appended if there are several.
     fn of_registrator(&self, common: &Register, ports: &Ports<'_>) -> Result<Vec<Wanted>, Obstacle> {
-        let mut names: SortedMap<u16, String> =
+        let mut names: BTreeMap<u16, String> =
             self.named_ports().map(|(port, name)| (port, name.to_owned())).collect();
         if let Some(name) = self.get("SERVICE_NAME") {
             let chosen = self.get(PORT).map(|text| Port::parse(PORT, text)).transpose()?;
@@ -401,7 +401,7 @@ fn sibling(common: &Register, name: String, id: String) -> Register {
 }
 
 /// Gives Traefik's labels for each port to the instance at that port, which is added if there is none.
-fn add_routes(wanted: &mut Vec<Wanted>, routes: SortedMap<Port, Tags>, common: &Register) {
+fn add_routes(wanted: &mut Vec<Wanted>, routes: BTreeMap<Port, Tags>, common: &Register) {
     for (port, tags) in routes {
         let at = wanted.iter().position(|(known, _)| *known == port).unwrap_or_else(|| {
             let suffix = port.to_string().trim_end_matches("/tcp").replace('/', "-");

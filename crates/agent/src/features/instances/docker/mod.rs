@@ -27,12 +27,12 @@ use crate::config::entry::docker::DockerRule;
 use crate::cx::Cx;
 use crate::model::drain::{Removal, fingerprint};
 use crate::model::service::Instance;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::time::Instant;
-use villein_sorted::{SortedMap, SortedSet};
 
 /// The labels of images, by their IDs. Docker may drop an image that a running container still uses.
-pub(super) type SavedImages = SortedMap<String, Config>;
+pub(super) type SavedImages = BTreeMap<String, Config>;
 
 /// Each engine has this many numbers for its requests.
 const REQUEST_NUMBERS: u64 = 1 << 40;
@@ -45,7 +45,7 @@ pub(crate) struct Docker {
     next_numbers: u64,
     /// The references with `@docker` that an announced instance has defined. They stay so while that one is replaced, because
     /// Traefik drops a router on which replicas disagree.
-    pub(super) resolved: SortedSet<String>,
+    pub(super) resolved: BTreeSet<String>,
     /// When the catalog is searched again for the other references, if there are any.
     next_search: Option<Instant>,
 }
@@ -75,9 +75,9 @@ impl Docker {
 
     pub(super) fn restore(
         &mut self,
-        saved: SortedMap<String, SavedContainer>,
+        saved: BTreeMap<String, SavedContainer>,
         images: &SavedImages,
-        resolved: SortedSet<String>,
+        resolved: BTreeSet<String>,
         now: Instant,
     ) {
         self.resolved = resolved;
@@ -92,7 +92,7 @@ impl Docker {
         }
     }
 
-    pub(super) fn saved(&self) -> SortedMap<String, SavedContainer> {
+    pub(super) fn saved(&self) -> BTreeMap<String, SavedContainer> {
         let all =
             self.engines.iter().flat_map(|engine| engine.containers.iter().map(move |one| (engine, one)));
         all.filter_map(|(engine, (id, container))| Some((id.clone(), container.saved(&engine.socket)?)))
@@ -130,7 +130,7 @@ impl Docker {
         let requests = || {
             self.engines.iter().flat_map(|engine| engine.containers.values()).flat_map(Container::requests)
         };
-        let wanted: SortedSet<String> =
+        let wanted: BTreeSet<String> =
             requests().flat_map(|one| traefik::references(&one.tags)).map(|(_, target)| target).collect();
         self.resolved.retain(|target| wanted.contains(target));
         let before = self.resolved.len();
@@ -142,7 +142,7 @@ impl Docker {
             );
         }
         if self.resolved.len() < wanted.len() && self.next_search.is_none_or(|at| at <= cx.clock.now) {
-            for definition in cx.services.all().map(Instance::definition).collect::<SortedSet<_>>() {
+            for definition in cx.services.all().map(Instance::definition).collect::<BTreeSet<_>>() {
                 self.resolved.extend(
                     traefik::definitions(definition.service(), &definition.tags())
                         .filter(|one| wanted.contains(one)),
@@ -175,7 +175,7 @@ impl Docker {
     }
 
     /// The names of the containers, by the fingerprints of their IDs.
-    pub(crate) fn names(&self) -> SortedMap<u64, &str> {
+    pub(crate) fn names(&self) -> BTreeMap<u64, &str> {
         self.containers().map(|(id, one)| (fingerprint(id), one.name.as_str())).collect()
     }
 
@@ -195,7 +195,7 @@ impl Docker {
             one.as_ref().ok().map(|rule| (rule.endpoint.address, rule.endpoint.service.port))
         };
         let mut all: Vec<Candidate> = of(true).collect();
-        let taken: SortedSet<_> = all.iter().filter_map(place).collect();
+        let taken: BTreeSet<_> = all.iter().filter_map(place).collect();
         all.extend(of(false).filter(|one| place(one).is_none_or(|place| !taken.contains(&place))));
         for rule in all.iter_mut().flatten() {
             traefik::rewrite(&mut rule.endpoint.service.tags, &self.resolved);

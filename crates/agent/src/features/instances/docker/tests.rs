@@ -1,5 +1,7 @@
 //! Containers, against a Docker in memory.
 
+use std::collections::BTreeMap;
+
 use crate::config::entry::check::Method;
 use crate::config::entry::service::Source;
 use crate::cx::effect::{Effect, ListPart};
@@ -9,14 +11,13 @@ use crate::io::Action;
 use crate::limits::DOCKER_LISTING;
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use villein_sorted::SortedMap;
 
 const ON: &str = r#"{"docker": true}"#;
 
 struct Site {
     host: Host,
     /// The results of inspections, by the ID of the container, which is also its name.
-    containers: SortedMap<String, Value>,
+    containers: BTreeMap<String, Value>,
     image: Value,
     is_up: bool,
     ping_header: &'static str,

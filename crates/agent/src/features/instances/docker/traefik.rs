@@ -3,13 +3,14 @@
 //! That provider has one health for all tags of an instance, so each port gets the routers that lead to it. Invariant: no
 //! instance gets a service without its routers, because Traefik would make up a router without any middleware.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::labels::Lint;
 use super::ports::{Obstacle, Port, Ports};
 use crate::model::traefik::{DOCKER, ENABLE, Key};
 use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_rpc::instances::Register;
-use villein_sorted::{SortedMap, SortedSet};
 
 const PORT: &str = "loadbalancer.server.port";
 
@@ -60,7 +61,7 @@ impl<'a> Routes<'a> {
         }
     }
 
-    fn names(&self, protocol: &str, kind: &str) -> SortedSet<&'a str> {
+    fn names(&self, protocol: &str, kind: &str) -> BTreeSet<&'a str> {
         self.keys
             .iter()
             .filter(|(key, _)| key.protocol == protocol && key.kind == kind)
@@ -69,7 +70,7 @@ impl<'a> Routes<'a> {
     }
 
     /// The port whose instance gets each router and service of a protocol, by [`Key::object`].
-    fn assign(&mut self, protocol: &str, main: Port) -> SortedMap<String, Port> {
+    fn assign(&mut self, protocol: &str, main: Port) -> BTreeMap<String, Port> {
         let services = self.names(protocol, "services");
         let port_of = |name: &str| {
             self.ports
@@ -77,7 +78,7 @@ impl<'a> Routes<'a> {
                 .find(|((known, service), _)| known == protocol && *service == name)
                 .map_or(main, |(_, port)| *port)
         };
-        let mut assigned = SortedMap::new();
+        let mut assigned = BTreeMap::new();
         for router in self.names(protocol, "routers") {
             let object = format!("{protocol}.routers.{router}");
             let named = self
@@ -113,10 +114,10 @@ impl<'a> Routes<'a> {
     }
 
     /// The tags for each port. One that only other providers' routers lead to has none, and only its health is reported.
-    pub(super) fn split(&mut self, main: Port, ports: &Ports<'_>) -> Result<SortedMap<Port, Tags>, Obstacle> {
-        let assigned: SortedMap<_, _> =
+    pub(super) fn split(&mut self, main: Port, ports: &Ports<'_>) -> Result<BTreeMap<Port, Tags>, Obstacle> {
+        let assigned: BTreeMap<_, _> =
             ["http", "tcp", "udp"].iter().flat_map(|protocol| self.assign(protocol, main)).collect();
-        let mut split = SortedMap::<Port, Tags>::new();
+        let mut split = BTreeMap::<Port, Tags>::new();
         for (label, value, key) in
             self.labels.iter().filter_map(|(label, value)| Some((*label, *value, Key::read(label)?)))
         {
@@ -130,7 +131,7 @@ impl<'a> Routes<'a> {
             let all = assigned
                 .iter()
                 .filter(|(object, _)| **object == prefix || object.split('.').next() == Some(&prefix));
-            let all: SortedSet<Port> = all.map(|(_, port)| *port).collect();
+            let all: BTreeSet<Port> = all.map(|(_, port)| *port).collect();
             for port in all.iter().chain(all.is_empty().then_some(&main)) {
                 split.entry(*port).or_default().insert(label.into(), value.clone());
             }
@@ -208,7 +209,7 @@ pub(super) fn definitions(service: &[u8], tags: &Tags) -> impl Iterator<Item = S
 }
 
 /// Removes `@docker` from the references to these objects, so that they stay within the provider.
-pub(super) fn rewrite(tags: &mut Tags, resolved: &SortedSet<String>) {
+pub(super) fn rewrite(tags: &mut Tags, resolved: &BTreeSet<String>) {
     for (label, value) in tags.iter_mut().filter(|_| !resolved.is_empty()) {
         let Some(key) = str::from_utf8(label).ok().and_then(Key::read) else { continue };
         let text = value.to_string();
@@ -220,7 +221,7 @@ pub(super) fn rewrite(tags: &mut Tags, resolved: &SortedSet<String>) {
     }
 }
 
-pub(super) fn unresolved(tags: &Tags, resolved: &SortedSet<String>) -> impl Iterator<Item = Lint> {
+pub(super) fn unresolved(tags: &Tags, resolved: &BTreeSet<String>) -> impl Iterator<Item = Lint> {
     references(tags).into_iter().filter(|(_, target)| !resolved.contains(target)).map(|(label, target)| {
         let what = format!(
             "refers to {}{DOCKER}, but no announced container defines that",

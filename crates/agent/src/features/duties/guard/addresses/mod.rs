@@ -10,8 +10,8 @@ pub use self::placement::Obstacle;
 use self::placement::{Placement, floating};
 use super::{MILLISECOND, Nanos, SECOND};
 use crate::model::floating::{AddressGroup, KernelAddress, KernelEvent, KernelRequest, NetworkState, Route};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
-use villein_sorted::SortedMap;
 
 /// Shortest time between two attempts at the same change.
 const RETRY_INTERVAL: Nanos = 100 * MILLISECOND;
@@ -78,7 +78,7 @@ pub struct AddressHolder {
     /// A failed announcement is logged once for each lease.
     warning: Option<String>,
     has_warned: bool,
-    conflicts: SortedMap<IpAddr, Conflict>,
+    conflicts: BTreeMap<IpAddr, Conflict>,
     /// Set while a standby asks who has the addresses, to the time of its next question.
     probe_at: Option<Nanos>,
     occupied: Option<(IpAddr, Conflict)>,
@@ -104,7 +104,7 @@ impl AddressHolder {
             error: None,
             warning: None,
             has_warned: false,
-            conflicts: SortedMap::new(),
+            conflicts: BTreeMap::new(),
             probe_at: None,
             occupied: None,
             network,
