@@ -35,5 +35,4 @@ STOPSIGNAL SIGINT
 HEALTHCHECK CMD ["villein", "info"]
 
 ENTRYPOINT ["villein"]
-# For demonstration only: anyone who can reach the network gets a shell. Configure your own handlers.
-CMD ["agent", "-iface=eth0", "-discover=villein", "-event-handler=query:shell=/bin/bash"]
+CMD ["agent", "-iface=eth0"]

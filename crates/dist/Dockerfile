@@ -29,5 +29,4 @@ STOPSIGNAL SIGINT
 HEALTHCHECK CMD ["villein", "info"]
 
 ENTRYPOINT ["villein"]
-# For demonstration only: this handler gives a shell to anyone on the network. Pass your own arguments.
-CMD ["agent", "-iface=eth0", "-discover=villein", "-event-handler=query:shell=/bin/bash"]
+CMD ["agent", "-iface=eth0"]

@@ -29,7 +29,7 @@ cp -a '%{_sourcedir}/.' '%{buildroot}'
 %files
 %defattr(-,root,root,-)
 /usr/bin/villein
-%dir /etc/villein
+%dir %attr(0750,root,villein) /etc/villein
 %config(noreplace) /etc/villein/agent.json
 %config(noreplace) /etc/ufw/applications.d/villein
 /usr/lib/firewalld/services/villein.xml
@@ -50,7 +50,6 @@ getent passwd villein >/dev/null ||
 %post
 [ -e /var/lib/villein ] || mkdir -m 0700 /var/lib/villein
 if [ "$1" = 1 ]; then
-    [ -e /etc/villein/0-rpc-changes.json ] || echo '{"rpc_changes": "group"}' >/etc/villein/0-rpc-changes.json
     systemctl --quiet enable villein.service villein-drain.service || true
 fi
 if [ -d /run/systemd/system ]; then

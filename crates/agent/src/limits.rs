@@ -44,9 +44,8 @@ pub const LOG_BACKLOG: usize = 4 << 20;
 /// Bytes of one log line; the rest is truncated. This is more than the escaped output of a handler.
 pub const LOG_LINE_BYTES: usize = 16 << 10;
 
-/// Events that wait for one handler by default. At one event per second this is a quarter of an hour. The oldest are
-/// dropped.
-pub const HANDLER_QUEUE: usize = 1024;
+/// Member events that wait for one handler before they are merged. Merging loses no member's last state.
+pub const HANDLER_MEMBER_EVENTS: usize = 1024;
 
 /// Largest queue that a handler may ask for: some hours of one event per second, and some MiB if the events are small.
 pub const HANDLER_QUEUE_MAX: usize = 1 << 14;
@@ -55,8 +54,11 @@ pub const HANDLER_QUEUE_MAX: usize = 1 << 14;
 /// the host runs at once.
 pub const HANDLER_CONCURRENCY_MAX: usize = 64;
 
-/// Bytes of the events that wait for one handler: several times the member events of a large cluster.
+/// Bytes of the events that wait for one handler: several times the member events of a large cluster. The oldest are dropped.
 pub const HANDLER_QUEUE_BYTES: usize = 16 << 20;
+
+/// Memory that a waiting event takes beside its contents. It counts towards that limit, so that small events are bounded too.
+pub const HANDLER_EVENT_OVERHEAD: usize = 256;
 
 /// Bytes of events that are kept for the next agent: the full queues of four handlers. When more wait, none are kept.
 pub const EVENTS_FILE_BYTES: usize = 64 << 20;
@@ -631,6 +633,9 @@ pub(crate) const HISTORY_GAP: Duration = Duration::from_secs(10);
 
 /// Hosts that a problem names; further ones are only counted.
 pub const PROBLEM_NAMES: usize = 5;
+
+/// Unreachable backends that a problem carries to other hosts: as many as a load balancer probes in one round.
+pub(crate) const PROBLEM_BACKENDS: usize = 550;
 
 /// Names that a remedy writes out for a range such as `web[1-9]`. More would not fit on a screen.
 pub const PROPOSED_NAMES: usize = 32;

@@ -217,8 +217,8 @@ pub(crate) struct NotifyTestArgs {
 #[derive(Args, Debug)]
 #[command(after_help = help::ORDER_NOTES)]
 pub struct EventArgs {
-    /// Let receivers keep only the last of several events with the same name [default: true]
-    #[arg(long, value_name = "BOOL", switch = true)]
+    /// Let receivers keep only the last of several events with the same name. It is the default under the name serf
+    #[arg(long, switch = false)]
     pub coalesce: bool,
     #[command(flatten)]
     pub(crate) rpc: RpcArgs,
@@ -271,7 +271,7 @@ pub struct KeysArgs {
     /// interrupted rotation
     #[arg(long, switch = false)]
     pub rotate: bool,
-    /// With -rotate, remove the old key even if failed members still need it to rejoin
+    /// With -rotate, remove the old key even if members that have failed or left still need it to rejoin
     #[arg(long, switch = false)]
     pub ignore_failed: bool,
     #[command(flatten)]
@@ -338,7 +338,7 @@ pub struct QueryArgs {
     /// Only query the node with this name. May be repeated
     #[arg(long = "node", text = "NAME")]
     pub nodes: Vec<Text>,
-    /// Only query nodes whose tag KEY matches REGEX (unanchored). May be repeated; all must match
+    /// Only query nodes whose tag KEY matches REGEX in full; under the name serf, in part. May be repeated; all must match
     #[arg(long = "tag", text = "KEY=REGEX")]
     pub tags: Vec<Text>,
     /// How long to wait for responses, such as 5s. With 0, the agent chooses by cluster size [default: 0]

@@ -368,7 +368,9 @@ impl Shell {
             }
             Invocation::Monitor(args) => commands::monitor::run(&args, Terminal::of_output(), out),
             Invocation::NotifyTest(args) => commands::notify_test::run(&args, out),
-            Invocation::Query(args) => commands::query::run(&args, Terminal::of_output(), out),
+            Invocation::Query(args) => {
+                commands::query::run(&args, self.persona(), Terminal::of_output(), out)
+            }
             Invocation::Reachability(args) => commands::reachability::run(&args, Terminal::of_output(), out),
             Invocation::Register(args) => commands::register::register(&args, out),
             Invocation::Reload(args) => commands::reload::run(&args, out),
@@ -450,6 +452,9 @@ fn parse(command: &str, words: &[OsString], persona: Persona) -> Result<(Invocat
                 services.push(name);
             }
         }
+    }
+    if let Invocation::Event(args) = &mut invocation {
+        args.coalesce |= persona == Persona::Serf && rewritten.values("coalesce").next().is_none();
     }
     if let Invocation::Agent(args) = &mut invocation {
         warnings.extend(args.flags.hide_join_tokens().iter().map(|problem| problem.in_file("command line")));

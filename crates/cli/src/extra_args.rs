@@ -35,9 +35,12 @@ pub(crate) fn lint(
     let words = line.arguments();
     let Some(first) = words.first() else { return Ok(Vec::new()) };
     let own = match command {
-        "exec" if !line.late.is_empty() => return behind_command(words, is_watched),
-        // All hosts would be asked instead of some.
-        "query" if is_watched && line.late.iter().any(|flag| flag == "-node" || flag == "-tag") => {
+        "exec" if !line.late.is_empty() => return behind_command(words),
+        // All hosts would be asked instead of some. Scripts for Serf may have such a word as their payload.
+        "query"
+            if (is_watched || persona == Persona::Villein)
+                && line.late.iter().any(|flag| flag == "-node" || flag == "-tag") =>
+        {
             return Err(misplaced(&line.late));
         }
         "leave" => return Err(leave(first, persona)),
@@ -127,7 +130,7 @@ fn late(command: &str, late: &[String], ignored: usize) -> Option<String> {
 }
 
 /// Checks for flags of `exec` that follow its command and are therefore passed to that command.
-fn behind_command(words: &[OsString], is_watched: bool) -> Result<Vec<String>, String> {
+fn behind_command(words: &[OsString]) -> Result<Vec<String>, String> {
     let (definition, mut remarks) = (args::definition("exec"), Vec::new());
     for word in words.iter().take_while(|word| *word != "--") {
         let Some((name, value)) =
@@ -140,7 +143,7 @@ fn behind_command(words: &[OsString], is_watched: bool) -> Result<Vec<String>, S
         // Without such a flag more hosts run the command than were meant. `find -name x` has no `=`.
         let limits = matches!(name, b"node" | b"tag" | b"service" | b"at-once" | b"stop-after")
             || name == b"name" && value.is_some();
-        if limits && is_watched {
+        if limits {
             return Err(format!("Nothing was run: {remedy}"));
         }
         remarks.push(format!("An exec flag is being passed to the command: {remedy}"));

@@ -120,7 +120,8 @@ Flags must precede arguments. Anything after the first argument is an argument."
 pub(crate) const DRAIN_NOTES: &str = "\
 A drained host stays a member, but is removed from load balancers and hands over
 its duties and its vote. The command returns once all live members have applied
-the change, and the quorum holds without this host.
+the change, and the quorum holds without this host. It refuses a drain that
+would cause an outage, unless you pass -force.
 
 To drain another host, run the command there: over SSH, or with 'exec' if that
 host's exec.allow permits it. 'exec' skips drained hosts unless -all is given.
@@ -141,7 +142,7 @@ says if that causes a gap. After an interruption, run it again.
 
 Examples:
   villein compose publish && docker compose up -d
-  docker compose pull && villein compose rollout -strict
+  docker compose pull && villein compose rollout
   villein compose -f compose.yaml -f compose.prod.yaml rollout -recreate";
 
 /// Text of `init -help` below its flags.
@@ -185,7 +186,8 @@ Actions:
   list [PREFIX]    Prints the names of keys.
   watch KEY        Prints a value now, and after each change.
   export [PREFIX]  Prints keys in the JSON format of 'consul kv export'.
-  import FILE      Stores such keys; - reads standard input.
+  import FILE      Stores such keys; - reads standard input. Exits with 2, and
+                   stores nothing, if the store has another value for a key.
   encrypt PREFIX   Encrypts the values of a prefix with its present key.
 
 It needs 'villein init', and root, the group villein, or a token of kv_tokens in
@@ -230,7 +232,8 @@ If the lease ends, COMMAND and its children get SIGTERM, then SIGKILL if they do
 not exit in time. -fence, -stop and -check are run by /bin/sh.
 
 Exits with the status of COMMAND, or 128 plus the number of the signal that
-killed it. With -try or -timeout, exits with 75 if the lock is not available.
+killed it, but never with 0 if the lease was lost. With -try or -timeout, exits
+with 75 if the lock is not available.
 
 To run a nightly job on only one host, put this line into /etc/cron.d on each:
   0 3 * * * root villein lock -try -quiet -at-least=1m backup -- /opt/backup.sh";

@@ -463,8 +463,16 @@ impl Node {
         (&mut self.swim, &mut self.serf, cx)
     }
 
+    /// Has the node refuse all other hosts, or admit them again. It drops their packets, and answers their streams with an error.
+    pub fn set_closed(&mut self, is_closed: bool) {
+        self.swim.is_closed = is_closed;
+    }
+
     fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8], out: &mut Outbox) {
         self.metrics.count(Metric::UdpReceived, bytes.len() as f64, self.now);
+        if self.swim.refuses(from) {
+            return;
+        }
         // Once an expelled host cannot read the others, it reports them all as failed.
         if self.expelled.iter().flatten().any(|name| self.serf.is_member(name, from)) {
             return;

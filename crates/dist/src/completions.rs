@@ -103,7 +103,7 @@ fn bash(text: &str) -> Result<String, String> {
 /// Flags that default to true are offered with `=false`, because they have no effect without it.
 fn with_values(flags: &str) -> String {
     let mut text = flags.to_owned();
-    for flag in ["-coalesce", "-gossip-verify-incoming", "-gossip-verify-outgoing"] {
+    for flag in ["-gossip-verify-incoming", "-gossip-verify-outgoing"] {
         text = text.replace(&format!(" {flag} "), &format!(" {flag}=false "));
     }
     text

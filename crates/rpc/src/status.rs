@@ -114,6 +114,8 @@ records! {
         pub cause: u64 = "Cause" unless 0,
         /// The planned work or the outage that explains it, as a sentence; empty if nothing does.
         pub explanation: Text = "Explanation" unless "",
+        /// The backends that its hosts cannot reach, as `ADDRESS:PORT`.
+        pub backends: Vec<Text> = "Backends" unless Vec::<Text>::new(),
     }
 
     /// Facts of one kind; never empty.

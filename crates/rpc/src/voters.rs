@@ -138,5 +138,7 @@ records! {
         pub duties: Vec<Text> = "Duties",
         /// Whether this host may have a copy of the store, and no other host has reported one that is as new.
         pub has_last_copy: bool = "LastCopy",
+        /// Whether a restart of the agent would end a drain, because the agent can store it nowhere.
+        pub forgets_drains: bool = "ForgetsDrains" unless false,
     }
 }

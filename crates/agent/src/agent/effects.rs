@@ -81,6 +81,7 @@ impl Agent {
                 Effect::Seal(expelled) => self.on_seal(expelled, out),
                 Effect::Bar(hosts) => self.node.bar(hosts),
                 Effect::ReplaceKeyring(keyring) => self.replace_keyring(keyring, out),
+                Effect::UseKeyringFile(path) => self.settings.use_keyring_file(path),
                 Effect::PersistNext => self.send(cluster::Input::PersistNext, out),
                 Effect::Join { purpose, texts, replay } => {
                     self.send(cluster::Input::Join { purpose, texts: &texts, replay }, out);

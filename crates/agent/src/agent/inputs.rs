@@ -5,6 +5,7 @@ use crate::api::consul::CONSUL_CONN;
 use crate::cx::Cx;
 use crate::cx::faults::Fault;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
+use crate::io::secret_files::InspectedFiles;
 use crate::io::{Conn, ConnEvent, Outbox, Printed, ProcessEnv, ResolveId, Signal, Sink, Socket};
 use crate::io::{Input, SyncTarget};
 use crate::ops::reload::Answer;
@@ -73,13 +74,21 @@ impl Agent {
             Input::StoreLogFound => self.send(store::Input::LogFound, out),
             Input::DirectoryListed(names) => self.send(store::Input::Listed(&names), out),
             Input::Mounts(found) => self.send(files::Input::Mounts(*found), out),
-            Input::Inspected(files) => with_cx!(self, out, |cx| self.ops.security.on_files(&files, cx)),
+            Input::Inspected(files) => self.on_inspected(*files, out),
             Input::TlsLoaded { address, outcome } => {
                 with_cx!(self, out, |cx| self.ops.local.tls.on_loaded(&address, &outcome, cx));
             }
             Input::ListenerCertificate { address, dates } => self.ops.local.tls.on_dates(&address, dates),
             Input::ProbeCertificate { id, validity } => self.on_probe_certificate(id, validity, out),
             Input::Unwritable(files) => self.ops.local.on_unwritable(files, self.clock.now),
+        }
+    }
+
+    fn on_inspected(&mut self, files: InspectedFiles, out: &mut Outbox) {
+        if files.id == records::secret_files::REQUEST_ID {
+            self.ops.local.readable_secrets.on_inspected(files, self.clock.now);
+        } else {
+            with_cx!(self, out, |cx| self.ops.security.on_files(&files, cx));
         }
     }
 
@@ -141,6 +150,7 @@ impl Agent {
     fn on_datagram(&mut self, socket: Socket, from: SocketAddr, bytes: &[u8], out: &mut Outbox) {
         match socket {
             Socket::Gossip => {
+                self.update_admission();
                 self.drive_node(node_io::Input::Datagram { from, bytes }, out);
                 // Only a packet that the node has understood is a sign of life.
                 if self.node.last_heard() == Some(self.clock.now) {
@@ -202,7 +212,13 @@ impl Agent {
             ConnEvent::Failed(why) => StreamEvent::Failed(why),
             ConnEvent::Drained | ConnEvent::Client { .. } | ConnEvent::Identified { .. } => return,
         };
+        self.update_admission();
         self.drive_node(node_io::Input::Stream { id, event }, out);
+    }
+
+    fn update_admission(&mut self) {
+        let is_closed = self.features.cluster.is_closed(&self.settings, &self.node);
+        self.node.set_closed(is_closed);
     }
 
     fn on_listening(&mut self, addr: String, is_open: bool, line: String, out: &mut Outbox) {

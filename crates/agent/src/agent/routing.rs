@@ -77,6 +77,7 @@ impl Agent {
             FileOwner::Exec => self.send(exec::Input::File(id, &result), out),
             FileOwner::Standbys => self.send(duties::Input::StandbysFile(id, &result), out),
             FileOwner::Drains => self.send(health::Input::File(id, &result), out),
+            FileOwner::Cluster => self.send(cluster::Input::File(id, &result), out),
             FileOwner::Instances => self.send(instances::Input::File(id, result), out),
             FileOwner::Catalog => {
                 let lists = with_cx!(self, out, |cx| self.ops.catalog_file.on_file(

@@ -2,6 +2,8 @@
 //!
 //! Invariant: the outcome is [`Outcome::Refused`] only if nothing has changed.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::model::drain::{DrainReason, INSTANCE_MARK};
 use crate::model::out_of_service::OutOfService;
 use crate::model::problem::{Code, listed};
@@ -217,6 +219,38 @@ pub fn last_healthy(all: &[Instance<'_>], host: &Text, targets: &[Target], going
         .filter(|instances| instances.iter().all(is_meant))
         .map(|instances| instances[0].service().to_string())
         .collect()
+}
+
+/// Like [`last_healthy`], as each load balancer sees it: the instances that it cannot reach do not count. Returns each service
+/// with the load balancers that would have no backend for it.
+pub fn last_reachable(
+    all: &[Instance<'_>],
+    host: &Text,
+    targets: &[Target],
+    going: &[Text],
+    status: &Status,
+) -> BTreeMap<String, Vec<Text>> {
+    let mut unreachable: BTreeMap<&Text, BTreeSet<&Text>> = BTreeMap::new();
+    for fault in status.faults.iter().filter(|fault| !fault.backends.is_empty()) {
+        for balancer in &fault.hosts {
+            unreachable.entry(balancer).or_default().extend(&fault.backends);
+        }
+    }
+
+    // A load balancer that is drained with its host serves nobody.
+    if targets.contains(&Target::Host) {
+        unreachable.remove(host);
+    }
+
+    let mut found: BTreeMap<String, Vec<Text>> = BTreeMap::new();
+    for (balancer, backends) in unreachable {
+        let mut reachable = all.to_vec();
+        reachable.retain(|one| !backends.contains(&Text::from(one.addr().to_string())));
+        for service in last_healthy(&reachable, host, targets, going) {
+            found.entry(service).or_default().push(balancer.clone());
+        }
+    }
+    found
 }
 
 /// Those of this host's duties that no other host holds or waits for, except hosts that are `going`.

@@ -41,7 +41,7 @@ pub enum KeyringOrigin {
     Configured,
     /// It existed before the enrollment, which never replaces or removes it.
     Found,
-    /// The enrollment has created it.
+    /// The enrollment or a change of keys has created it.
     Created,
     /// A reset has removed it, so the agent runs without it even if `keyring_file` is set.
     Discarded,

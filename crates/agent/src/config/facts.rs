@@ -10,6 +10,12 @@ use villein_core::crypto::{Key, Keyring};
 use villein_core::member::{Tags, WireAddr};
 use villein_core::note::Level;
 
+/// Extension of the file in the run directory that has [`HostFacts::saved_drains`].
+pub const HEALTH_EXTENSION: &str = "health";
+
+/// Extension of the empty file beside the snapshot that stands for [`HostFacts::is_unjoined`].
+pub const UNJOINED_EXTENSION: &str = "unjoined";
+
 /// Facts about the host, collected at startup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HostFacts {
@@ -44,6 +50,15 @@ pub struct HostFacts {
     pub service_manager: Option<ServiceManager>,
     /// Warnings for the operator.
     pub start_lines: Vec<(Level, String)>,
+    /// Whether the binary runs under the name `serf`, and so has Serf's defaults.
+    #[serde(default)]
+    pub is_serf: bool,
+    /// Whether this host was set up with `"bind": "private"`, and has had no peer since.
+    #[serde(default)]
+    pub is_unjoined: bool,
+    /// The drains that the previous agent has left in the run directory, for want of a snapshot.
+    #[serde(default)]
+    pub saved_drains: String,
 }
 
 impl HostFacts {
@@ -65,6 +80,9 @@ impl HostFacts {
             machine,
             service_manager: None,
             start_lines: Vec::new(),
+            is_serf: false,
+            is_unjoined: false,
+            saved_drains: String::new(),
         }
     }
 }

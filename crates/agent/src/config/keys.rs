@@ -49,8 +49,8 @@ record! {
         rpc_socket: Path { flag: "-rpc-socket=PATH" },
         /// Token that RPC and HTTP clients must present
         rpc_auth: Secret { reload: true },
-        /// Who may make changes and read the log over RPC: anybody, or group (root, the villein group and the exec user). Key management and exec are always restricted
-        rpc_changes: Text { default: "anybody", reload: true } checked by values::rpc_changes,
+        /// Who may make changes and read the log over RPC: group (root, the villein group and the exec user), or anybody, which is the default under the name serf. Key management and exec are always restricted
+        rpc_changes: Text { default: "group", reload: true } checked by values::rpc_changes,
         /// Address to listen on for the HTTP API, web UI and metrics, HOST:PORT or unix:PATH; may be repeated
         http_addr: Texts { flag: "-http-addr=ADDRESS" },
         /// Token that grants read-only HTTP access
@@ -103,6 +103,8 @@ record! {
         encrypt_key: Secret { flag: "-encrypt=KEY" } checked by values::own_keyring,
         /// File that persists the gossip encryption keys, including key changes. If it does not exist, it is created from the -encrypt key
         keyring_file: Path { flag: "-keyring-file=PATH" },
+        /// Let hosts join this one without an encryption key, although it has "bind": "private" and has never had a peer
+        allow_unencrypted_join: Flag { default: "false", reload: true } needs NO_KEY,
         /// Reject unencrypted gossip when a key is set
         gossip_verify_incoming: Switch { flag: "-gossip-verify-incoming=BOOL", default: "true" } needs ENCRYPTION,
         /// Encrypt all outgoing gossip when a key is set
@@ -163,10 +165,10 @@ record! {
         docker: Text { default: "false", reload: true } checked by docker::sockets,
         /// Also count the labels and variables that a container inherits from its image
         docker_image_labels: Flag { default: "false", reload: true } needs DOCKER,
-        /// Keep registrations across a reboot, as Consul does; they are out of service until their checks pass
+        /// Keep the instances of 'villein register' across a reboot, like those of the Consul API; they are out of service until their checks pass
         keep_registrations: Flag { default: "false", reload: true } needs STORED_REGISTRATIONS,
-        /// Keep registrations of the Consul API that share an address and port, and return their Address as it was sent, as Consul does
-        exact_registrations: Flag { default: "false", reload: true } needs CONSUL,
+        /// Obsolete: registrations of the Consul API are always kept as they were sent
+        exact_registrations: Flag { default: "true", reload: true },
     }
     "Failover": {
         /// Names of the 1, 3, 5 or 7 voters that form the quorum for duties and locks; must be the same on all hosts
@@ -494,7 +496,7 @@ record! {
         /// How long the run command may take to stop before it is killed
         grace_ns: Duration { key: "grace", default: "10s" } needs DUTY_COMMAND,
         /// Time the duty needs to stop completely; if this host is partitioned, failover is delayed by this much
-        ends_in_ns: Duration { key: "ends_in", default: "0s" },
+        ends_in_ns: Duration { key: "ends_in", default: "10s with a quorum, start, and a stop other than true; or else 0s" },
         /// Floating addresses that the leader holds, such as "10.0.0.100/24 dev eth0"
         addresses: Texts {},
         /// Routes that the leader holds, such as "default via 10.0.0.1 src 10.0.0.100"

@@ -22,7 +22,7 @@ pub(crate) mod reload;
 pub mod setup;
 pub mod values;
 
-pub use self::facts::HostFacts;
+pub use self::facts::{HEALTH_EXTENSION, HostFacts, UNJOINED_EXTENSION};
 pub use self::parsed::{Dynamic, Settings};
 pub use self::raw::{File, Setting};
 pub use self::setup::Sources;

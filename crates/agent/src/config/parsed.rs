@@ -3,7 +3,7 @@
 //! Features, operations and client protocols read only these. A key that a reload changes has its field in [`Dynamic`],
 //! any other in [`Settings`]. Invariant: nothing in here needs further parsing or validation.
 
-use super::enrollment::Enrollment;
+use super::enrollment::{Enrollment, KeyringOrigin};
 use super::entry::check::{self, CheckRule};
 use super::entry::consul;
 use super::entry::docker::DockerRule;
@@ -50,6 +50,9 @@ pub struct Settings {
     pub runtime_name: String,
     pub profile_name: String,
     pub start_lines: Vec<(Level, String)>,
+    pub is_serf: bool,
+    pub is_unjoined: bool,
+    pub saved_drains: String,
 
     pub bind_text: String,
     pub bind_port: u16,
@@ -96,6 +99,8 @@ pub struct Settings {
     pub uptime_ahead: Option<Duration>,
     pub tags_file: Option<PathBuf>,
     pub keyring_file: Option<PathBuf>,
+    /// The file that the first change of keys creates, if there is no `keyring_file`.
+    pub default_keyring_file: Option<PathBuf>,
 
     pub log_format: LogFormat,
     pub journal: bool,
@@ -116,6 +121,7 @@ pub struct Dynamic {
     pub duties: Vec<DutyRule>,
     pub exec: Allowed,
     pub rpc_changes: Changes,
+    pub allows_unencrypted_join: bool,
     pub rpc_auth: Secret,
     pub http_read_token: Secret,
     pub http_register_token: Secret,
@@ -128,7 +134,6 @@ pub struct Dynamic {
     pub encrypted_prefixes: Arc<EncryptedPrefixes>,
     pub site_checks: Vec<site_check::SiteCheck>,
     pub keeps_registrations: bool,
-    pub has_exact_registrations: bool,
     pub accepts_single_voter: bool,
     pub accepted_warnings: Vec<Acceptance>,
     pub accepted_findings: Vec<exposure::Kind>,
@@ -152,6 +157,12 @@ impl Settings {
     pub(crate) fn state_file(&self, extension: &str) -> Option<PathBuf> {
         let snapshot = self.snapshot_path.as_ref().filter(|path| path.as_os_str() != "/dev/null")?;
         Some(snapshot.with_added_extension(extension))
+    }
+
+    /// Adopts the keyring file that a change of keys has created.
+    pub(crate) fn use_keyring_file(&mut self, path: PathBuf) {
+        self.keyring_file = Some(path);
+        self.enrollment.keyring = KeyringOrigin::Created;
     }
 
     /// The store that this host must belong to, by its configuration or its join token.
@@ -182,7 +193,7 @@ impl Settings {
         Ok(Settings {
             log_format: values::log_format(file)?,
             syslog: values::syslog(file)?,
-            dynamic: Dynamic::parse(file, scope, None)?,
+            dynamic: Dynamic::parse(file, scope, facts.is_serf, None)?,
             discover: file.discover.as_ref().map(discover),
             node,
             machine: facts.machine,
@@ -193,6 +204,9 @@ impl Settings {
             runtime_name: facts.runtime_name,
             profile_name: values::profile_name(file),
             start_lines: facts.start_lines,
+            is_serf: facts.is_serf,
+            is_unjoined: facts.is_unjoined,
+            saved_drains: facts.saved_drains,
             bind_text: facts.bind_text,
             bind_port: facts.bind_port,
             binds_private: values::binds_private(file),
@@ -226,6 +240,7 @@ impl Settings {
             uptime_ahead: None,
             tags_file: file.tags_file.clone(),
             keyring_file: file.keyring_file.clone(),
+            default_keyring_file: None,
             journal: facts.journal,
             metric_sinks: values::metric_sinks(file),
         })
@@ -236,7 +251,7 @@ impl Settings {
         // Only a restart changes the name and the terms of leases.
         let scope =
             LeaseScope { node_name: &self.node.name, time: self.lease_time, voters: &self.lease_voters };
-        Dynamic::parse(file, scope, Some(&self.dynamic))
+        Dynamic::parse(file, scope, self.is_serf, Some(&self.dynamic))
     }
 
     /// Whether a name is one of this host's, other than `localhost`.
@@ -269,7 +284,12 @@ impl Dynamic {
 
     /// Parses the settings at a start, or at a reload that replaces `current`. There an invalid log level keeps the current
     /// one. `Err` is the message for the operator.
-    fn parse(file: &File, scope: LeaseScope<'_>, current: Option<&Dynamic>) -> Result<Dynamic, String> {
+    fn parse(
+        file: &File,
+        scope: LeaseScope<'_>,
+        is_serf: bool,
+        current: Option<&Dynamic>,
+    ) -> Result<Dynamic, String> {
         // The order of the checks decides which error is reported.
         let docker = DockerRule::parse(file)?;
         let handlers = values::handlers(file)?;
@@ -288,7 +308,12 @@ impl Dynamic {
             files,
             checks,
             exec: values::exec(file)?,
-            rpc_changes: values::rpc_changes(file)?,
+            rpc_changes: if is_serf && file.rpc_changes.is_none() {
+                Changes::Anybody
+            } else {
+                values::rpc_changes(file)?
+            },
+            allows_unencrypted_join: values::on(file.allow_unencrypted_join),
             rpc_auth: file.rpc_auth.clone().unwrap_or_default(),
             http_read_token: file.http_read_token.clone().unwrap_or_default(),
             http_register_token: file.http_register_token.clone().unwrap_or_default(),
@@ -300,7 +325,6 @@ impl Dynamic {
             kv_optional: values::on(file.kv_optional),
             encrypted_prefixes: encrypted_prefix::all(file)?.into(),
             keeps_registrations: values::on(file.keep_registrations),
-            has_exact_registrations: values::on(file.exact_registrations),
             accepts_single_voter: values::on(file.accept_single_voter),
             accepted_warnings: values::accepted_warnings(file)?,
             accepted_findings: file

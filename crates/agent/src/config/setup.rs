@@ -1,6 +1,6 @@
 //! Everything that an agent is created from: its parsed settings, and the sources that a reload reads again.
 
-use super::enrollment::{Enrollment, snapshot_path};
+use super::enrollment::{Enrollment, keyring_path, snapshot_path};
 use super::merge::{MergedSources, merge};
 use super::raw::File;
 use super::{HostFacts, Settings};
@@ -22,7 +22,7 @@ impl Setup {
     /// agent takes any snapshot for its own. `Err` is the message for the operator.
     pub fn new(sources: Sources, facts: HostFacts, machine_id: Option<u64>) -> Result<Setup, String> {
         let Sources { merged, enrollment, is_binary, is_embedded, .. } = &sources;
-        let settings = Settings {
+        let mut settings = Settings {
             may_vote: *is_binary && merged.voter != Some(false) && snapshot_path(merged).is_some(),
             token_store: enrollment.cluster.as_ref().map(|cluster| cluster.store),
             enrollment: enrollment.clone(),
@@ -30,6 +30,16 @@ impl Setup {
             is_embedded: *is_embedded,
             ..Settings::parse(&enrollment.apply(merged), facts)?
         };
+
+        // Without a file, a host would return from a restart with the key that a rotation has removed.
+        if *is_binary
+            && !settings.is_serf
+            && settings.keyring_file.is_none()
+            && settings.node.keyring.is_some()
+        {
+            settings.default_keyring_file = keyring_path(merged);
+            settings.node.keyring_file = settings.default_keyring_file.is_some();
+        }
         Ok(Setup { settings, sources, machine_id })
     }
 }

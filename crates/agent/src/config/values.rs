@@ -221,7 +221,7 @@ pub(super) fn native(file: &File) -> Result<bool, String> {
 pub fn rpc_changes(file: &File) -> Result<Changes, String> {
     one_of(
         file.rpc_changes.as_ref(),
-        &[("anybody", Changes::Anybody), ("group", Changes::Group)],
+        &[("group", Changes::Group), ("anybody", Changes::Anybody)],
         ("rpc_changes", " values"),
     )
 }
@@ -480,7 +480,8 @@ pub(super) fn cluster_domain(file: &File) -> String {
     file.dns_domain.as_ref().map_or_else(|| DNS_DOMAIN.to_owned(), Text::to_string)
 }
 
-pub(super) fn binds_private(file: &File) -> bool {
+/// Whether the agent looks for a private address to bind.
+pub fn binds_private(file: &File) -> bool {
     file.bind.as_ref().is_some_and(|bind| bind.starts_with(b"private"))
 }
 

@@ -120,6 +120,8 @@ pub(crate) enum Effect {
     Bar(Vec<Text>),
     /// Replace the node's keys by these, which are stored.
     ReplaceKeyring(Keyring),
+    /// The enrollment now names this keyring file.
+    UseKeyringFile(std::path::PathBuf),
     /// Write the next queued change of the tags or the keyring.
     PersistNext,
     /// Resolve and contact these addresses.

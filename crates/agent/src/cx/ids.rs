@@ -44,6 +44,7 @@ pub(crate) enum FileOwner {
     Exec,
     Standbys,
     Reload,
+    Cluster,
 }
 
 /// Part that talks in calls.
@@ -136,6 +137,7 @@ impl FileOwner {
             FileOwner::Exec,
             FileOwner::Standbys,
             FileOwner::Reload,
+            FileOwner::Cluster,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

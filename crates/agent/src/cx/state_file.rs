@@ -6,7 +6,7 @@
 
 use super::Cx;
 use super::ids::FileOwner;
-use crate::config::Settings;
+use crate::config::{HEALTH_EXTENSION, Settings, UNJOINED_EXTENSION};
 use crate::io::{Contents, FileContents, FileId, FileOp, Tail};
 use crate::limits::{APPENDED_BYTES, RECORDS_WRITE_RATE, WRITABLE_RETRY};
 use crate::text::escape;
@@ -27,6 +27,8 @@ pub(crate) enum StateFile {
     Files,
     FileServices,
     FileVerdicts,
+    /// The drains of an agent without a snapshot.
+    Health,
     History,
     Instances,
     KeyAge,
@@ -36,6 +38,8 @@ pub(crate) enum StateFile {
     SignedExec,
     Standbys,
     Stream,
+    /// Exists until the host has its first peer.
+    Unjoined,
     Values,
 }
 
@@ -127,6 +131,7 @@ impl StateFile {
             StateFile::Files => ("files", FileOwner::Files),
             StateFile::FileServices => ("file-services", FileOwner::Files),
             StateFile::FileVerdicts => ("file-verdicts", FileOwner::Files),
+            StateFile::Health => (HEALTH_EXTENSION, FileOwner::Drains),
             StateFile::History => ("history", FileOwner::History),
             StateFile::Instances => ("instances", FileOwner::Instances),
             StateFile::KeyAge => ("key-age", FileOwner::KeyAge),
@@ -136,6 +141,7 @@ impl StateFile {
             StateFile::SignedExec => ("signed-exec", FileOwner::Exec),
             StateFile::Standbys => ("standbys", FileOwner::Standbys),
             StateFile::Stream => ("stream", FileOwner::Http),
+            StateFile::Unjoined => (UNJOINED_EXTENSION, FileOwner::Cluster),
             StateFile::Values => ("values", FileOwner::Files),
         }
     }
@@ -146,8 +152,8 @@ impl StateFile {
         let in_run_dir = || (!run_files.is_empty()).then(|| format!("{run_files}.{extension}").into());
         match self {
             StateFile::Deadlines if settings.snapshot_path.is_some() => in_run_dir(),
-            StateFile::Deadlines => None,
-            // Registrations end with the boot, so the run directory is enough for them.
+            StateFile::Health if settings.snapshot_path.is_none() => in_run_dir(),
+            StateFile::Deadlines | StateFile::Health => None,
             StateFile::Instances => settings.state_file(extension).or_else(in_run_dir),
             _ => settings.state_file(extension),
         }

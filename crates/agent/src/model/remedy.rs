@@ -155,13 +155,11 @@ remedies! {
     full_catalog() = "remove instances that 'villein services' lists, or split the cluster";
     unseen_instances(host) = "upgrade the hosts that route to these services; 'villein status {host}' shows what that one runs";
     dropped_registrations() = "run 'villein register' for them again, and set keep_registrations; or put them under 'services' in the configuration";
-    replaced_registration() = "to keep both, set exact_registrations, run 'villein reload', and register the missing ones again";
-    replaced_by_register() = "to keep both, set exact_registrations, run 'villein reload', and register both through the Consul API";
+    replaced_by_register() = "to keep both, register both through the Consul API; 'villein services' shows which one has stayed";
     shared_check_id() = "to keep both, give each check its own CheckID, or none; 'villein services' shows which instance has stayed";
     abandoned_twins() = "have the application deregister when it stops, or keep its ID across restarts; 'villein deregister ID' removes an instance with all its twins";
     evicted_twins() = "register some of them on another host, or shorten their tags and Meta; if they are left over from earlier runs, have the application deregister when it stops; 'villein services' shows which instance they share";
     partial_filter() = "filter on Status, ServiceName, ServiceID or Node, or send that request to the agent of each host; 'villein status' names the checks that fail on any host";
-    lost_host_name() = "if clients need the name, as for HTTPS, set exact_registrations, and run 'villein reload'";
     unchecked_session() = "an election of a leader needs no change; if its locks must outlast a failure of the host, give the session a TTL, of which it then lasts twice. 'curl 127.0.0.1:8500/v1/session/list' shows the sessions";
     missing_reader() = "restart that client; a container must mount the directory of catalog_socket. If it is gone for good, run 'systemctl restart villein'";
 
@@ -224,6 +222,8 @@ remedies! {
     probed_mysql() = "remove \"probe_backends\" from the file's entry, and run 'villein reload'; 'mysqladmin flush-hosts' on the server lifts a ban";
     file_warning() = "correct the member's name or tags (see 'villein members'), or change the file's entry or template and run 'villein reload'";
     failed_handler() = "read its output with 'journalctl -u villein' on that host";
+    dropped_events() = "send the lost events again; make the handler faster, or give it a higher 'concurrency' or 'queue'";
+    readable_secret(path) = "run 'chmod o-rwx {path}'; if untrusted users may have read it, replace the key with 'villein keys -rotate', and replace the tokens";
     slow_handler() = "find its process with 'systemctl status villein', kill it if it is hung, and set a 'timeout' for the handler";
 
     // Duties
@@ -234,7 +234,7 @@ remedies! {
     no_elected_leader() = "see 'villein duties', and 'journalctl -u villein' on the duty's hosts; they need no voters, and retry automatically";
     no_elected_standby() = "on a standby, run the duty's check by hand and read 'journalctl -u villein'; if it does not hear the leader, 'villein doctor' there tests the network";
     mixed_quorum() = "give the duty the same value of quorum on all hosts, and run 'villein reload' there; keep the standbys drained until then";
-    several_leaders() = "allow UDP between them in the firewalls, or repair the network; 'villein doctor' on one of them tests it; until then, 'villein drain' takes the duty off a host";
+    several_leaders() = "allow UDP between them in the firewalls, or repair the network; 'villein doctor' on one of them tests it; until then, 'villein drain -force' takes the duty off a host";
     hung_guard() = "find its lock-guard processes with 'systemctl status villein', and send them SIGCONT; if that does not help, send them SIGKILL";
     outdated_guard() = "on that host, run 'villein drain', and then 'villein drain -off'; that replaces the guard, and a leader fails over";
     blocked_duty() = "read the command's output with 'journalctl -u villein' on that host; it retries automatically";

@@ -168,7 +168,7 @@ fn apply_enrollment(listing: &mut Listing, settings: &Settings) {
             listing.fill(
                 "keyring_file",
                 path.to_string_lossy().into(),
-                Source::State("villein init or join"),
+                Source::State("villein init, join or keys"),
             );
         }
         None => {

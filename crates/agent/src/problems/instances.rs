@@ -91,7 +91,6 @@ fn of_clients(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     refused
         .chain(dropped)
         .chain(replaced_registrations(report, cx))
-        .chain(lost_host_names(report, cx))
         .chain(unchecked_session(cx))
         .chain(partial_filter(cx))
         .collect()
@@ -140,7 +139,6 @@ fn replaced_registrations(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
 
     // One line for each cause, so that an application that restarts often does not flood the output.
     let causes = [
-        (ReplacementCause::SamePlace, remedy::replaced_registration()),
         (ReplacementCause::SameInstance, remedy::replaced_by_register()),
         (ReplacementCause::SameCheck, remedy::shared_check_id()),
         (ReplacementCause::Abandoned, remedy::abandoned_twins()),
@@ -161,16 +159,6 @@ fn replaced_registrations(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
         all.push(Problem::new(Code::RegistrationReplaced, &what, remedy).aged(age));
     }
     all
-}
-
-fn lost_host_names(report: Report<'_>, cx: &Cx<'_>) -> Option<Problem> {
-    let lost = report.lost_host_names(cx);
-    let (_, name) = lost.first()?;
-    let ids: Vec<Text> = lost.iter().map(|(id, _)| (*id).into()).collect();
-    let (name, ip) = (escape::line(name.as_bytes()), cx.settings.node.addr.ip());
-    let what =
-        format!("the Consul API shows {ip} in place of the registered name {name}, for {}", listed(&ids));
-    Some(Problem::new(Code::RegistrationNameLost, &what, remedy::lost_host_name()))
 }
 
 /// The live members that do not see what is only in the catalog.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Input;
 use super::config::ConfigState;
+use super::secret_files::ReadableSecrets;
 use super::tls::TlsListeners;
 use crate::config::Sources;
 use crate::cx::Cx;
@@ -25,6 +26,7 @@ pub(crate) struct LocalState {
     has_logged_old_key: bool,
     pub(crate) config: ConfigState,
     pub(crate) tls: TlsListeners,
+    pub(crate) readable_secrets: ReadableSecrets,
     /// The generated files that cannot be written, with the errors. An attempt to write one would reveal that only at the
     /// next change, which is when it matters.
     pub(crate) unwritable: BTreeMap<String, String>,
@@ -34,13 +36,18 @@ pub(crate) struct LocalState {
 
 impl LocalState {
     pub(crate) fn new(sources: &Sources) -> LocalState {
-        LocalState { config: ConfigState::new(sources), ..LocalState::default() }
+        LocalState {
+            config: ConfigState::new(sources),
+            readable_secrets: ReadableSecrets::new(sources),
+            ..LocalState::default()
+        }
     }
 
     #[inline]
     pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
         self.tls.handle(input, cx);
         self.config.handle(input, cx);
+        self.readable_secrets.handle(input, cx);
         match input {
             Input::Start | Input::Reload => self.check_writable(cx),
             Input::Tick if self.next_test.is_some_and(|at| at <= cx.clock.now) => self.check_writable(cx),
@@ -73,7 +80,12 @@ impl LocalState {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        earliest([self.next_test, self.tls.deadline(), self.config.deadline()])
+        earliest([
+            self.next_test,
+            self.tls.deadline(),
+            self.config.deadline(),
+            self.readable_secrets.deadline(),
+        ])
     }
 
     /// Warns when the configured key goes out of use.

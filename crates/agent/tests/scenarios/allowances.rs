@@ -337,6 +337,19 @@ fn flood_of_connections_displaces_only_its_own_class() {
 }
 
 #[test]
+fn flood_of_connections_spares_one_that_has_not_shown_its_token_yet() {
+    let cluster = &mut site(tokens());
+    put(cluster, "db/a", "value");
+    let fresh = Client::connect(cluster, 0, NEAR, "Host: localhost\r\nX-Consul-Token: db-secret");
+    for _ in 0..4100 {
+        Client::connect(cluster, 0, NEAR, "Host: localhost").send(cluster, "GET /v1/status/leader", "");
+    }
+
+    fresh.send(cluster, "GET /v1/kv/db/a?raw", "");
+    assert_eq!(outcome(cluster, &fresh).body, "value");
+}
+
+#[test]
 fn log_names_the_author_and_the_key_of_a_change_at_a_bounded_rate() {
     let cluster = &mut site(tokens());
     cluster.client_of(0, 3, Caller::User(1000));

@@ -1,10 +1,15 @@
 //! Two load balancers connect to the backends that their files list, which are on `n3` and `n4`.
 
 use crate::lab::cluster::Cluster;
-use crate::voters::{CLIENT, assert_has, cluster, codes, kill, problems, seconds};
+use crate::voters::{CLIENT, ask_on, assert_has, cluster, codes, kill, problems, seconds};
 use serde_json::{Value, json};
+use villein_agent::client::drain::{Target, last_reachable};
+use villein_agent::client::instances::lists;
+use villein_agent::model::service::Services;
 use villein_rpc::Request;
-use villein_rpc::request::Drain;
+use villein_rpc::instances::{Instances, InstancesOf};
+use villein_rpc::request::{Drain, StatusOf};
+use villein_rpc::response::Status;
 
 const SERVERS: &str = "{% for host in services.web %}server {{ host.addr }}:{{ host.port }}\n{% endfor %}";
 const N3: &str = "127.0.0.3";
@@ -70,6 +75,21 @@ fn blocked_port_is_one_warning_that_names_both_sides_and_removes_nothing() {
     assert!(alerts.any(|(_, input)| input.contains("backend-unreachable")));
 
     assert_eq!(block(&mut cluster, &[], 11), "");
+}
+
+#[test]
+fn unreachable_backend_does_not_count_as_remaining_for_a_drain() {
+    let mut cluster = site(SERVERS);
+    block(&mut cluster, &[N4], 70);
+    let status: Status = ask_on(&mut cluster, (2, CLIENT), &Request::Status(StatusOf::default())).unwrap();
+    let listed: Instances =
+        ask_on(&mut cluster, (2, CLIENT), &Request::Instances(InstancesOf::default())).unwrap();
+    let services = Services::of_records(&listed.members, &lists(&listed.instances));
+    let lost_by = |host: &str| last_reachable(&services.of(&[]), &host.into(), &[Target::Host], &[], &status);
+
+    // The other service of `n4` is reachable, and a drain of `n4` itself takes nothing from the load balancers.
+    assert_eq!(lost_by("n3"), [("web".to_owned(), vec!["n1".into(), "n2".into()])].into());
+    assert_eq!(lost_by("n4"), [].into());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::lab::{self, Lab, config, handlers};
 use villein_agent::io::{CHILD_OUTPUT, ChildStatus, Input, Kill, Signal};
-use villein_agent::limits::{HANDLER_GRACE, HANDLER_QUEUE, HELD_ANSWERS};
+use villein_agent::limits::{HANDLER_GRACE, HELD_ANSWERS};
 use villein_core::note::Level;
 use villein_core::time::Duration;
 use villein_rpc::framing::Limits;
@@ -399,8 +399,8 @@ fn scripts_see_the_tags_of_the_moment_at_which_they_start() {
 
 #[test]
 fn a_hanging_handler_loses_only_its_own_oldest_events() {
-    let mut lab = lab(&["user=hangs", "user=runs"]);
-    for number in 0..HANDLER_QUEUE + 3 {
+    let mut lab = lab(&["{queue=10}user=hangs", "user=runs"]);
+    for number in 0..10 + 3 {
         fire(&mut lab, &format!("e{number}"));
         if number == 0 {
             lab.pass(SLOW);
@@ -462,7 +462,7 @@ fn the_first_handler_with_output_answers_however_long_it_takes() {
 
 #[test]
 fn a_handler_that_will_never_answer_blocks_no_other() {
-    let mut lab = lab(&["query=fails", "*=hangs", "query=quick"]);
+    let mut lab = lab(&["query=fails", "{queue=10}*=hangs", "query=quick"]);
     fire(&mut lab, "first");
     lab.pass(SLOW);
     ask(&mut lab, "a");
@@ -471,7 +471,7 @@ fn a_handler_that_will_never_answer_blocks_no_other() {
     assert_eq!(commands(&lab), [&b"hangs"[..], b"fails", b"quick"]);
     last_exits(&mut lab, b"quick");
     // The member event for this node's own join waits too, and is dropped last.
-    for _ in 0..HANDLER_QUEUE - 2 {
+    for _ in 0..10 - 2 {
         fire(&mut lab, "more");
     }
     assert!(!lab::contains(&lab.take(1), b"response"), "the query waits in the queue of the one that hangs");

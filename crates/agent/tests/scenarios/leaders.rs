@@ -32,6 +32,10 @@ fn start(cluster: &mut Cluster, number: u8, predecessor: Option<usize>) -> usize
     if number <= 3 {
         config["lease_voters"] = json!(["n1", "n2", "n3"]);
     }
+    // An ordinary user may take locks here.
+    if number == 3 {
+        config["rpc_changes"] = "anybody".into();
+    }
     if number <= 2 {
         config["duties"] = json!([{"name": "vip", "run": "job"}]);
     }

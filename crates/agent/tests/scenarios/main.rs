@@ -1,6 +1,7 @@
 //! Scenarios of whole agents in a simulated world, with one module per subject. `lab` is their environment.
 
 mod access;
+mod admission;
 mod alerts;
 mod allowances;
 mod backends;

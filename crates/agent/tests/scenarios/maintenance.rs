@@ -73,6 +73,29 @@ fn first_drain_is_quick_and_the_second_waits_for_the_handover() {
     assert_eq!(seats(&mut cluster, 2), "n3 n4 n5");
 }
 
+/// Four hosts, whose duty has the default `ends_in` of a `stop` command. That lengthens every change of voters.
+fn hosts_with_a_slow_duty() -> Cluster {
+    let duty = json!({"name": "db", "start": "start", "stop": "stop"});
+    let mut cluster = initialized(&vec![json!({"duties": [duty]}); 4]);
+    cluster.pass(seconds(60));
+    assert_eq!(seats(&mut cluster, 0), "n1 n2 n3");
+    cluster
+}
+
+#[test]
+#[ignore = "slow"]
+fn default_ends_in_leaves_time_for_the_handover_of_a_drain_and_a_leave() {
+    // The quorum needs the second voter until the first has been replaced.
+    let mut cluster = hosts_with_a_slow_duty();
+    assert_eq!(drain(&mut cluster, 1, seconds(60)).1, "");
+    assert_eq!(drain(&mut cluster, 2, seconds(60)).1, "");
+
+    let mut cluster = hosts_with_a_slow_duty();
+    perform(&mut cluster, 1, &Request::Leave);
+    assert_eq!(seats(&mut cluster, 0), "n1 n3 n4");
+    assert!(!cluster.hosts[1].printed.contains("leaving before another host"));
+}
+
 #[test]
 fn drain_waits_for_a_template_that_lacks_its_key_only_if_that_may_name_hosts() {
     for (template, is_awaited) in [

@@ -221,7 +221,7 @@ fn revoked_guard_may_request_only_its_own_duty_again() {
 
 #[test]
 fn monitor_ends_when_rpc_changes_excludes_its_user() {
-    let cluster = &mut cluster(&[json!({})]);
+    let cluster = &mut cluster(&[json!({"rpc_changes": "anybody"})]);
     cluster.hosts[0].accounts = [(1000, ("alice", false)), (1001, ("vic", true))].into();
     let clients = [1000, 1001].map(|user| {
         let mut client = Rpc::connect(cluster, u64::from(user), Caller::User(user), "");

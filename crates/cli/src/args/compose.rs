@@ -54,7 +54,7 @@ pub(crate) struct ComposeArgs {
     /// For rollout: build the images first
     #[arg(long, switch = false)]
     pub(crate) build: bool,
-    /// For rollout: change nothing if Compose prints a warning, as for an unset variable
+    /// For rollout: change nothing if Compose prints any warning
     #[arg(long, switch = false)]
     pub(crate) strict: bool,
     #[command(flatten)]

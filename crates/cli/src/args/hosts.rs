@@ -29,9 +29,12 @@ pub struct DrainArgs {
     /// How long to wait for all members to apply the change [default: 1m]
     #[arg(long = "timeout", time = "DURATION", default_value = "1m")]
     pub timeout_ns: i64,
-    /// Refuse if this would take a service's last instance, a duty's last host, or a vote that the quorum needs
+    /// Drain even if this takes a service's last instance, a duty's last host, or a vote that the quorum needs
     #[arg(long, switch = false)]
-    pub(crate) safe: bool,
+    pub(crate) force: bool,
+    /// Has no effect, because it is the default
+    #[arg(long, switch = false)]
+    safe: bool,
     /// Drain until the next boot, but only if the machine is shutting down
     #[arg(long, switch = false)]
     pub shutdown: bool,
@@ -78,7 +81,7 @@ pub struct ExecArgs {
     /// Wait this long after a host finishes before starting the next, such as 5s [default: 0]
     #[arg(long = "pause", time = "DURATION", default_value = "0")]
     pub pause_ns: i64,
-    /// Do not start on further hosts after this many failures
+    /// Do not start on further hosts after this many failures; 0 means no limit [default: 1 with -at-once, or else 0]
     #[arg(long, number = "NUMBER")]
     pub stop_after: Option<i64>,
     /// Stop the command on a host after this time, such as 30s; 0 means no limit [default: 0]

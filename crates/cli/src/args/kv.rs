@@ -13,6 +13,15 @@ pub(crate) struct KvArgs {
     /// For get, watch and delete: all keys that begin with KEY
     #[arg(long, switch = false)]
     pub(crate) recurse: bool,
+    /// For delete -recurse: also keys that only begin with the same letters, or with the prefix / all keys
+    #[arg(long, switch = false)]
+    pub(crate) all: bool,
+    /// For import: replace the values that differ from those in the file
+    #[arg(long, switch = false)]
+    pub(crate) overwrite: bool,
+    /// For import: store only the keys that do not exist
+    #[arg(long, switch = false)]
+    pub(crate) missing: bool,
     /// For put and delete: only if the key has this index, or with 0 if it does not exist; otherwise exit with 2
     #[arg(long, text = "INDEX")]
     pub(crate) cas: Option<Text>,

@@ -2,7 +2,7 @@
 //!
 //! The agent reports the end of the query. If the connection is lost before that, the command fails, but the answers so
 //! far are printed as usual. Invalid expressions are reported on stderr and are not a failure, so that stdout and the
-//! exit status stay as scripts expect them.
+//! exit status stay as scripts expect them. A failed handler fails the command, except under the name `serf`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -10,7 +10,7 @@ use std::io::Write;
 use serde::{Serialize, Serializer};
 use villein_agent::text::escape;
 use villein_agent::text::gojson::{self, Lossy};
-use villein_core::expression::{Allowance, Extent, Refusal};
+use villein_core::expression::{Allowance, Extent, Refusal, anchored};
 use villein_core::gotext::quote;
 use villein_core::limits::QUERY_EXPRESSIONS_TEXT;
 use villein_rpc::request::Query;
@@ -23,10 +23,19 @@ use super::{
 };
 use crate::args::QueryArgs;
 use crate::interrupt::end_on_interrupt;
+use crate::persona::Persona;
 use crate::terminal::Terminal;
 
-pub(crate) fn run(args: &QueryArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
-    let query = request(args)?;
+pub(crate) fn run(
+    args: &QueryArgs,
+    persona: Persona,
+    terminal: Option<Terminal>,
+    out: &mut impl Write,
+) -> Outcome {
+    let mut query = request(args)?;
+    if persona == Persona::Villein {
+        query.filter_tags.values_mut().for_each(|expr| *expr = anchored(expr));
+    }
     let name = query.name.clone();
     let mut client = connect_as_serf(&args.rpc)?;
     let unknown = || [&b"Invalid format: "[..], &args.format].concat();
@@ -45,6 +54,7 @@ pub(crate) fn run(args: &QueryArgs, terminal: Option<Terminal>, out: &mut impl W
     };
     findings.warnings().iter().for_each(|text| warn(text));
     match findings.lost {
+        None if persona == Persona::Villein && !findings.failed.is_empty() => Err(Failure::AlreadyReported),
         None => Ok(()),
         Some(error) => {
             Err(Failure::Remark([b"Error waiting for the query to end: ", &error_text(&error)[..]].concat()))

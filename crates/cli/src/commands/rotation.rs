@@ -13,13 +13,12 @@ use std::io::{Read, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::model::problem::listed;
 use villein_agent::text::escape;
 use villein_core::crypto::{Key, RANDOM, newest};
 use villein_rpc::client::KeyAnswer;
 use villein_rpc::{Client, RpcError, Text};
 
-use super::{Failure, Outcome, error_text, failed, warn};
+use super::{Failure, Outcome, error_text, failed};
 
 /// Time for which a step waits for members that do not answer. Within it, a dead member is known as failed, and is not
 /// asked any more.
@@ -52,7 +51,7 @@ struct Rotation<'a, W> {
     seen: Vec<Key>,
 }
 
-/// Replaces the key. The old ones are kept while failed members may need them, unless `ignores_failed`.
+/// Replaces the key. The old ones are kept while members that have failed or left may need them, unless `ignores_failed`.
 pub(super) fn run(client: &mut Client, ignores_failed: bool, out: &mut impl Write) -> Outcome {
     let mut rotation = Rotation { client, out, seen: Vec::new() };
     let keys = rotation.list()?;
@@ -74,12 +73,11 @@ pub(super) fn run(client: &mut Client, ignores_failed: bool, out: &mut impl Writ
                 writeln!(rotation.out, "==> Done: {members_have} only the new key.")?;
                 writeln!(
                     rotation.out,
-                    "On hosts without a keyring file, put the new key in the configuration before the next restart. \
+                    "On hosts that run Serf or have no snapshot_path, set keyring_file or put the new key in the configuration before the next restart. \
                      Run 'villein keys -list' to see it.\n\
                      If you provision hosts with encrypt_key, update it in your inventory, user data or image, or new hosts cannot join.\n\
                      Earlier join tokens are now invalid. Run 'villein token' for a new one."
                 )?;
-                rotation.warn_of_stopped();
                 return Ok(());
             }
             Done::Refused(why) => refused = why,
@@ -115,7 +113,7 @@ impl<W: Write> Rotation<'_, W> {
             return Ok(used);
         }
         if !ignores_failed {
-            self.check_failed()?;
+            self.check_absent()?;
         }
         writeln!(self.out, "==> Removing the old key from all members...")?;
         // The key that the new one replaces goes last, because its presence marks the rotation as unfinished.
@@ -188,39 +186,22 @@ impl<W: Write> Rotation<'_, W> {
         }
     }
 
-    /// A stopped agent has left, so nothing has waited for it, although its operator may mean to start it again.
-    fn warn_of_stopped(&mut self) {
-        // The rotation has succeeded even if this request fails.
-        let members = self.client.members().unwrap_or_default();
-        let left: Vec<Text> =
-            members.into_iter().filter(|member| member.status == "left").map(|member| member.name).collect();
-        if !left.is_empty() {
-            warn(&format!(
-                "Warning: these members have left, and lack the new key: {}\n\
-                 To bring one back, give it a member's keyring file, or a new token if it has joined with a token.",
-                escape::line(listed(&left).as_bytes())
-            ));
-        }
-    }
-
-    /// Refuses to remove keys with which failed or rebooting members may come back.
-    fn check_failed(&mut self) -> Result<(), Failure> {
-        let failed = || failed("Error retrieving members");
-        // In this order, a host whose time is over meanwhile is in one of the two lists.
-        let has_status = super::is_current(self.client).map_err(failed())?;
-        let returning = if has_status { self.client.returning().map_err(failed())? } else { Vec::new() };
-        let members = self.client.members().map_err(failed())?;
-        let gone =
-            members.iter().filter(|member| member.status == "failed" || returning.contains(&member.name));
-        let gone: Vec<String> = gone.map(|member| escape::line(&member.name).into_owned()).collect();
-        if gone.is_empty() {
+    /// Refuses to remove keys with which members may come back. A stopped agent has left, but may well be started again.
+    fn check_absent(&mut self) -> Result<(), Failure> {
+        let members = self.client.members().map_err(failed("Error retrieving members"))?;
+        let absent = members.iter().filter(|member| member.status != "alive");
+        let absent: Vec<String> = absent
+            .map(|member| format!("{} ({})", escape::line(&member.name), escape::line(&member.status)))
+            .collect();
+        if absent.is_empty() {
             return Ok(());
         }
+
         let text = format!(
-            "\nAll live members use the new key. The old one stays installed, because these members are failed or expected back, and need it \
-             to rejoin: {}\nOnce they have rejoined or been removed, finish with: villein keys -rotate\nTo lock them out \
-             now: villein keys -rotate -ignore-failed",
-            gone.join(", ")
+            "\nAll live members use the new key. The old one stays installed, because these members need it to rejoin: {}\n\
+             Start their agents, or remove each with 'villein force-leave -prune NAME'. Then finish with: villein keys -rotate\n\
+             To lock them out now: villein keys -rotate -ignore-failed",
+            absent.join(", ")
         );
         Err(Failure::Message(text.into_bytes()))
     }

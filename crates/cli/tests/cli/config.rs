@@ -74,17 +74,17 @@ fn tags_changed_by_command_override_the_files_until_a_reload() {
 }
 
 #[test]
-fn rotated_key_overrides_encrypt_key_for_good_only_with_a_keyring_file() {
-    for (has_file, in_use, configured) in [
-        (true, "the keyring file", "1.json:1 (ignored: the keyring file overrides it)"),
-        (false, "a key change at run time", "1.json:1 (after a restart)"),
+fn rotated_key_overrides_encrypt_key_for_good_only_if_the_agent_can_store_it() {
+    let stored = ("the keyring file", "1.json:1 (ignored: the keyring file overrides it)");
+    for (setting, (in_use, configured)) in [
+        ("keyring_file", stored),
+        ("snapshot_path", stored),
+        ("", ("a key change at run time", "1.json:1 (after a restart)")),
     ] {
-        let mut host = Host::new(
-            "one",
-            "127.69.177.3",
-            Runtime::Smol,
-            |dir| json!({"encrypt_key": OLD_KEY, "keyring_file": has_file.then(|| dir.path("keys"))}),
-        );
+        let mut host = Host::new("one", "127.69.177.3", Runtime::Smol, |dir| match setting {
+            "" => json!({"encrypt_key": OLD_KEY, "snapshot_path": "/dev/null"}),
+            _ => json!({"encrypt_key": OLD_KEY, setting: dir.path("state")}),
+        });
         let key = |source: &str| format!(r#"encrypt_key "(hidden)" {source}"#);
         assert_lists(&host, &[&key("1.json:1")]);
 

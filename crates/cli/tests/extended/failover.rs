@@ -37,7 +37,7 @@ fn offer_address(site: &Site, machine: &str) {
 }
 
 fn drain_and_shut_down(site: &Site, machine: &str) {
-    site.on(machine, "/villein drain -safe");
+    site.on(machine, "/villein drain");
     site.host(machine).shut_down();
 }
 
@@ -71,7 +71,7 @@ fn replace_all(site: &Site) {
         site.on(spare, &format!("systemctl stop villein; {fresh}; systemctl start villein"));
         provisioned::join(site, spare, old);
         offer_address(site, spare);
-        site.on(old, "/villein drain -safe && systemctl stop villein");
+        site.on(old, "/villein drain && systemctl stop villein");
         site.on(spare, &format!("/villein force-leave -prune {old}"));
         spare = old;
     }

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
+use std::os::unix::fs::DirBuilderExt;
 use std::process::Command;
 
 /// Load balancers that have daemonised and written their process IDs into this directory. They are stopped when dropped.
@@ -45,7 +46,7 @@ impl Host {
             // Neither a busy machine nor a restart may count as a failure.
             "failure_after": "3m", "retry_interval": "1s",
         });
-        fs::create_dir(dir.path("etc")).expect("the directory is writable");
+        fs::DirBuilder::new().mode(0o750).create(dir.path("etc")).expect("the directory is writable");
         for (file, settings) in [("etc/0.json", common), ("etc/1.json", config(&dir))] {
             fs::write(dir.path(file), settings.to_string()).expect("the directory is writable");
         }

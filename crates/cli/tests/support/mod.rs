@@ -42,6 +42,11 @@ impl Program {
     }
 }
 
+thread_local! {
+    /// The run directory of a test's agents. In the machine's, they would find the drains of an earlier run of the test.
+    static RUN_DIR: TempDir = TempDir::new("run");
+}
+
 /// What runs an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -56,6 +61,7 @@ impl Kind {
         command.arg("agent");
         if let Kind::Villein(runtime) = self {
             command.arg(runtime.flag());
+            RUN_DIR.with(|dir| command.env("RUNTIME_DIRECTORY", dir.root()));
         }
         command
     }

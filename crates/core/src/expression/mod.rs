@@ -188,6 +188,23 @@ fn characters(value: &[u8]) -> Cow<'_, str> {
     Cow::Owned(text)
 }
 
+/// An expression that matches in part what `expr` matches as a [whole](Extent::Whole). Nodes search for the expressions of a
+/// query, so its sender has to add the anchors. An invalid expression stays as it is, for the error message.
+pub fn anchored(expr: &[u8]) -> crate::text::Text {
+    let is_valid = |extent| {
+        let mut allowance = Allowance::new(1, expr.len() * 2 + 2).expect("one expression is always allowed");
+        !matches!(allowance.compile(expr, extent), Err(Refusal::Malformed(_)))
+    };
+    let (before, after): (&[u8], &[u8]) = if is_valid(Extent::Part) {
+        (b"^(?:", b")$")
+    } else if is_valid(Extent::Whole) {
+        (b"^", b"$")
+    } else {
+        (b"", b"")
+    };
+    [before, expr, after].concat().into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -199,6 +216,22 @@ mod tests {
 
     fn is_match(expr: &[u8], extent: Extent, value: &[u8]) -> bool {
         compile(expr, extent).expect("the expression is valid").is_match(value)
+    }
+
+    #[test]
+    fn anchored_expression_matches_whole_values_only() {
+        for (expr, value, expected) in [
+            ("web", "web", true),
+            ("web", "webmail", false),
+            ("web|db", "db", true),
+            ("web|db", "mongodb", false),
+            ("^web.*$", "webmail", true),
+            ("(?i)WEB", "web", true),
+        ] {
+            let found = is_match(&anchored(expr.as_bytes()), Part, value.as_bytes());
+            assert_eq!(found, expected, "{expr} on {value}");
+        }
+        assert_eq!(*anchored(b"web("), *b"web(");
     }
 
     #[test]

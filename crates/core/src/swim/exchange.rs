@@ -29,6 +29,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 
+/// What a closed node answers. The peer shows it to its operator.
+const CLOSED: &str = "the host that was called admits nobody, because it has no encryption key: run 'villein init' there and join \
+    with its token, or set allow_unencrypted_join there";
+
 /// Reason why the layer above wants an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -377,11 +381,23 @@ impl Swim {
             return self.finish(id, Err(ExchangeError::NoRoom), cx);
         }
         let Some(stream) = self.streams.open.get_mut(&id) else { return };
+        let peer = stream.peer;
         match stream.reader.push(bytes).and_then(|()| stream.reader.poll(cx.codec)) {
+            // The stream is read first, because an encrypted one shows that a cluster still counts on this host.
+            Ok(true) if !id.is_dialed() && self.refuses(peer) => {
+                write(id, cx, |plain| encode_stream_err(CLOSED.as_bytes(), plain));
+                cx.out.close(id);
+                self.finish(id, Err(ExchangeError::Malformed(CLOSED.to_owned())), cx);
+            }
             Ok(true) => self.on_whole_message(id, cx),
             Ok(false) => {}
             Err(refusal) => self.refuse(id, refusal, cx),
         }
+    }
+
+    /// Whether a closed node refuses this sender. A node also sends messages to itself.
+    pub(crate) fn refuses(&self, from: SocketAddr) -> bool {
+        self.is_closed && from.ip().to_canonical() != self.addr.ip().to_canonical()
     }
 
     /// Closes a stream that cannot be read. A peer that sent a request is told the reason, where the protocol requires

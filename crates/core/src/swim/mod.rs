@@ -116,6 +116,8 @@ pub(crate) struct Swim {
     timers: Timers<Timer>,
     gossip_timer: GossipTimer,
     pace: Pace,
+    /// Whether all other hosts are refused.
+    pub(crate) is_closed: bool,
     first_targets: FirstTargets,
     /// Time of the next probe. Those after it follow at whole intervals.
     probe_due: Instant,
@@ -197,6 +199,7 @@ impl Swim {
             validate_node_names: config.validate_node_names,
             incarnation: 0,
             leaving: false,
+            is_closed: false,
             sequence: 0,
             table: Table::default(),
             suspicions: BTreeMap::new(),

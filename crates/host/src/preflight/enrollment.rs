@@ -86,11 +86,6 @@ impl Resolved {
                 return Ok(());
             }
         };
-        if files::is_world_readable(path) {
-            self.warnings.push(format!(
-                "{shown} contains the encryption key, and every user can read it: set its mode to 600"
-            ));
-        }
         let hash = Some(xxh64(token.encode().as_bytes(), 0));
         let is_new = hash != enrollment.token_hash;
         let store = enrollment.cluster.as_ref().map(|cluster| cluster.store);
@@ -139,7 +134,7 @@ fn may_exist(path: &Path) -> bool {
 }
 
 /// Whether this host has ever reached a cluster. Until then, a new token replaces a stale one.
-fn has_joined(file: &File) -> bool {
+pub(crate) fn has_joined(file: &File) -> bool {
     let Some(path) = snapshot_path(file) else { return false };
     let past = Restored::parse(&Snapshot::look(path).unwrap_or_default(), true);
     may_exist(&path.with_added_extension("voter"))

@@ -66,7 +66,7 @@ pub(crate) fn lines(files: &[ConfigFile], flags: &File) -> Vec<String> {
     lines
 }
 
-pub(super) fn is_called_serf() -> bool {
+pub(crate) fn is_called_serf() -> bool {
     std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("serf"))
 }
 

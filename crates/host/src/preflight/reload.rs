@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use villein_agent::config::File;
 use villein_agent::config::decoder::{Problem, decode};
 use villein_agent::config::diagnostic::{Diagnostic, Severity};
+use villein_agent::config::lint::check::never_failing;
 use villein_agent::config::origins::Origins;
 use villein_agent::io::ConfigFile;
 use villein_agent::io::preflight::{Preflight, PreflightRequest, SettingError};
@@ -56,6 +57,14 @@ fn compare(origins: &Origins, current: &File, preflight: &mut Preflight) {
     let proposed = origins.merged();
     preflight.obstacles = floating::obstacles(&proposed, current);
 
+    // A new check that cannot fail would send traffic to a broken instance, and nothing would ever report that.
+    let mut useless_checks = never_failing(&proposed);
+    for (_, running) in never_failing(current) {
+        if let Some(at) = useless_checks.iter().position(|(_, text)| *text == running) {
+            useless_checks.remove(at);
+        }
+    }
+
     let known = findings(current, None);
     for (found, text) in findings(&proposed, Some(origins)) {
         // An entry that is inserted changes the keys of those after it, but not their reasons.
@@ -66,6 +75,9 @@ fn compare(origins: &Origins, current: &File, preflight: &mut Preflight) {
         let breaks_reload = found.key.ends_with("].reload") && found.reason.starts_with("cannot run");
         let severity = if breaks_reload { Severity::Error } else { found.severity };
         match severity {
+            Severity::Warning if useless_checks.iter().any(|(key, _)| *key == found.key) => {
+                preflight.errors.push(SettingError { key: found.key, text, is_fatal: false });
+            }
             Severity::Fatal | Severity::Error if !is_known => {
                 let is_fatal = found.severity == Severity::Fatal;
                 preflight.errors.push(SettingError { key: found.key, text, is_fatal });

@@ -90,9 +90,15 @@ pub(crate) fn of_machine(file: &File) -> Vec<Diagnostic> {
         Some(about(key, format!("the {what} file cannot be written: {why}")))
     });
     let exposed = file.keyring_file.as_deref().filter(|path| files::is_world_readable(path));
-    let exposed = exposed.map(|path| about("keyring_file", format!("{}: {EXPOSED}", path.display())));
+    let exposed = exposed.map(|path| {
+        Diagnostic::new(Severity::Warning, "keyring_file", format!("{}: {EXPOSED}", path.display()))
+    });
+    let token = file.join_token_file.as_deref().filter(|path| files::is_world_readable(path));
+    let token = token.map(|path| {
+        Diagnostic::new(Severity::Warning, "join_token_file", format!("{}: {EXPOSED}", path.display()))
+    });
     let unreachable = crate::net::bind_plan::doubts(file).map(|(key, why)| about(key, why));
-    state_files.chain(exposed).chain(unreachable).chain(store_without_encryption(file)).collect()
+    state_files.chain(exposed).chain(token).chain(unreachable).chain(store_without_encryption(file)).collect()
 }
 
 /// Release 0.5 let `init` succeed in the middle of the migration to encryption.
@@ -115,7 +121,7 @@ pub fn exposed_secret(path: &Path, file: &File) -> Option<Diagnostic> {
     };
     let mut file = file.clone();
     let (setting, _) = file.places().find(|(_, slot)| is_secret(slot))?;
-    files::is_world_readable(path).then(|| about(setting.key, EXPOSED.to_owned()))
+    files::is_world_readable(path).then(|| Diagnostic::new(Severity::Warning, setting.key, EXPOSED))
 }
 
 /// Whether other machines reach an address for clients, as far as that can be known without a name lookup.

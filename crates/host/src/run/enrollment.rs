@@ -7,14 +7,14 @@ use crate::fs::files::{self, path_error};
 use crate::fs::path::{Dir, Entry};
 use crate::fs::snapshot::Snapshot;
 use crate::limits;
-use crate::preflight::enrollment::{Resolved, state_file, stored};
+use crate::preflight::enrollment::{Resolved, has_joined, state_file, stored};
 use crate::preflight::plan::check_snapshot;
 use std::fs::TryLockError;
 use std::path::Path;
 use std::{io, thread};
-use villein_agent::config::File;
 use villein_agent::config::enrollment::{Discard, Enrollment, KeyringOrigin, keyring_path, snapshot_path};
-use villein_agent::config::values::{keyring, keyring_text};
+use villein_agent::config::values::{binds_private, keyring, keyring_text};
+use villein_agent::config::{File, UNJOINED_EXTENSION};
 
 /// The records of a snapshot that describe this host, and not its cluster.
 const HOST_RECORDS: [&[u8]; 3] = [b"# owner: ", b"# drained: ", b"# own-tags: "];
@@ -57,6 +57,24 @@ pub(super) fn complete(file: &File) -> Result<Resolved, String> {
     Ok(resolved)
 }
 
+/// Whether this host has the packages' `bind`, and has never had a peer. `known` is its snapshot, which must be locked.
+///
+/// A snapshot cannot show that, because it forgets members that have left. So a file marks the host before its snapshot has
+/// any contents, and the agent removes that file when it meets a member. A snapshot of an earlier release has no such mark.
+pub(super) fn is_unjoined(file: &File, known: &[u8]) -> Result<bool, String> {
+    let Some(mark) = state_file(file, UNJOINED_EXTENSION).filter(|_| binds_private(file)) else {
+        return Ok(false);
+    };
+    if mark.exists() {
+        // The agent may have been killed before it could remove the mark.
+        return if has_joined(file) { remove(&mark).map(|()| false) } else { Ok(true) };
+    }
+    if known.is_empty() {
+        files::save(&mark, b"")?;
+    }
+    Ok(known.is_empty())
+}
+
 fn lock(path: &Path) -> Result<(Snapshot, Vec<u8>), String> {
     let (snapshot, known) = Snapshot::open(path)?;
     check_snapshot(path, &known).map(|()| (snapshot, known))
@@ -75,6 +93,10 @@ fn reset(file: &File, snapshot: &Path, enrollment: &Enrollment) -> Result<Enroll
     remove_store(&snapshot.with_added_extension("store"))?;
     for extension in ["voter", "catalog", "leaders", "standbys", "departures", "values"] {
         remove(&snapshot.with_added_extension(extension))?;
+    }
+    // The host is about to lose its key, so it must not admit strangers either.
+    if binds_private(file) {
+        files::save(&snapshot.with_added_extension(UNJOINED_EXTENSION), b"")?;
     }
     let mut rest = Enrollment { token_hash: enrollment.token_hash, ..Enrollment::default() };
     if matches!(enrollment.keyring, KeyringOrigin::Created | KeyringOrigin::Discarded) {

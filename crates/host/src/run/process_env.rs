@@ -4,16 +4,17 @@
 //! Agents on one machine may share it, so each uses its own file names. Invariant: the directory is used only if nobody
 //! but root and this process's user can write to it.
 
-use crate::fs::files::path_error;
+use crate::fs::files::{self, path_error};
 use crate::fs::path::{Dir, Entry};
 use crate::os::process;
+use crate::preflight::lints::is_called_serf;
 use percent_encoding::percent_encode_byte;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
-use villein_agent::config::File;
 use villein_agent::config::enrollment::may_have_store;
+use villein_agent::config::{File, HEALTH_EXTENSION};
 use villein_agent::io::{ProcessEnv, Service};
 use villein_core::text::Text;
 use xxhash_rust::xxh64::xxh64;
@@ -59,10 +60,19 @@ fn needs_run_files(file: &File) -> bool {
         || (file.run_dir.is_some() && file.snapshot_path.is_none())
 }
 
-/// Beginning of the paths of this agent's files in the run directory; empty if it has none. With a store, an agent may
-/// become a voter or get duties while it runs.
+/// The drains that the previous agent has stored in the run directory; empty if there are none.
+pub(crate) fn saved_drains(file: &File, environment: &ProcessEnv) -> Result<String, String> {
+    if file.snapshot_path.is_some() || environment.run_files.is_empty() {
+        return Ok(String::new());
+    }
+    let path = Path::new(OsStr::from_bytes(&environment.run_files)).with_added_extension(HEALTH_EXTENSION);
+    Ok(String::from_utf8_lossy(&files::read(&path)?.unwrap_or_default()).into_owned())
+}
+
+/// Beginning of the paths of this agent's files in the run directory; empty if it has none. Serf has no such directory, so
+/// under that name it is created only for a setting that needs it.
 fn run_files(file: &File, name: &Text) -> Result<Text, String> {
-    if !needs_run_files(file) && !may_have_store(file) {
+    if is_called_serf() && !needs_run_files(file) && !may_have_store(file) {
         return Ok(Text::default());
     }
     let dir = run_dir(file);

@@ -132,8 +132,8 @@ fn start_with<L>(
     console.say("Starting Serf agent...");
     let Prepared { host_name, node, keyring, keyring_is_new, lines } = correct_and_prepare(file, &checked)?;
     let mut place = checked.place;
-    let creating = |why: String| format!("{FAILED}: Error creating Serf: {why}");
     let (mut snapshot, mut known, mut restored) = snapshot(file).map_err(creating)?;
+    let is_unjoined = enrollment::is_unjoined(file, &known).map_err(creating)?;
     let (events, not_kept) = events(file, &checked.handlers)?;
     if let Some(keyring) = keyring.as_ref().filter(|_| keyring_is_new) {
         save_keys(file, keyring, snapshot.as_mut(), &mut known)?;
@@ -150,13 +150,10 @@ fn start_with<L>(
 
     let (surroundings, not_lasting) = process_env::find(file, &node.name);
     let answers = opened.answers(checked.dns_domain.as_deref());
-    let open_rpc = (!opened.rpc.is_local).then_some(&*opened.rpc.shown);
-    let mut warnings = [warnings::of_node(file, &node.name, open_rpc), warnings::of_machine(file)].concat();
-    warnings.extend(warnings::of_consul(file));
     let warnings = file_warnings
         .into_iter()
         .chain([fallback, announced.warning, not_kept, not_lasting].into_iter().flatten())
-        .chain(warnings.into_iter().map(|warning| warning.reason))
+        .chain(setting_warnings(file, &node.name, (!opened.rpc.is_local).then_some(&*opened.rpc.shown)))
         .chain(std::mem::take(&mut opened.multicast.troubles))
         .map(|text| (Level::Warn, text));
     let recording = recording(file)?;
@@ -177,6 +174,9 @@ fn start_with<L>(
         machine: machine::machine(),
         service_manager: sinks.service_manager.as_ref().map(ServiceManager::wishes),
         start_lines: lines.into_iter().chain(answers).chain(recorded).chain(warnings).collect(),
+        is_serf: lints::is_called_serf(),
+        is_unjoined,
+        saved_drains: process_env::saved_drains(file, &surroundings).map_err(creating)?,
     };
     let machine = Some(machine::fingerprint());
     let recording = recording.map(|(file, _)| (file, RecordedConfig::new(&sources, facts.clone(), machine)));
@@ -190,6 +190,16 @@ fn start_with<L>(
     extra.hand_over(&boot.late()).map_err(failed)?;
     follow_address(&boot, &place, (announced.addr.ip(), port));
     Ok((event_loop, boot))
+}
+
+fn creating(why: impl std::fmt::Display) -> String {
+    format!("{FAILED}: Error creating Serf: {why}")
+}
+
+/// What is unusual about these settings on this machine. `open_rpc` is the RPC address, if other hosts can reach it.
+fn setting_warnings(file: &File, name: &Text, open_rpc: Option<&str>) -> Vec<String> {
+    let all = warnings::of_node(file, name, open_rpc).into_iter().chain(warnings::of_machine(file));
+    all.chain(warnings::of_consul(file)).map(|warning| warning.reason).collect()
 }
 
 /// Reads the tags and the keys, after a corrected `encrypt_key` has replaced the keyring file.

@@ -74,6 +74,7 @@ fn messages_of_0_6_decode_and_are_sent_unchanged() {
         earlier: vec!["b".into()],
         duties: vec!["job".into()],
         has_last_copy: true,
+        forgets_drains: false,
     };
 
     let lines = vec![

@@ -67,7 +67,7 @@ pub(super) struct Service<'a> {
     #[serde(rename = "Service")]
     pub(super) name: &'a str,
     pub(super) tags: Vec<String>,
-    /// Empty in the catalog only with `exact_registrations`, because some programs do not fall back on the node's.
+    /// Empty in the catalog only if a client has registered it so, because some programs do not fall back on the node's.
     pub(super) address: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) tagged_addresses: TaggedAddresses,

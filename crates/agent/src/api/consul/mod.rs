@@ -29,7 +29,7 @@ use self::routes::{Next, Query};
 use self::watches::Watches;
 use super::http::permit::Permit;
 use super::http::response::Response;
-use super::http::session::{Activity, Incoming, Session, Wanted, of_largest_account};
+use super::http::session::{Activity, Incoming, Session, Wanted, dispensable};
 use super::http::transfer::Transfer;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
@@ -109,7 +109,7 @@ impl Consul {
 
     fn accept(&mut self, conn: u64, peer: SocketAddr, from: &mut Sources<'_>, cx: &mut Cx<'_>) {
         if self.sessions.len() >= CONSUL_CONNECTIONS {
-            let silent = of_largest_account(self.sessions.values())
+            let silent = dispensable(self.sessions.values())
                 .min_by_key(|session| (self.is_blocked(session.conn), session.active_at));
             if let Some(conn) = silent.map(|session| session.conn) {
                 cx.counters.rpc += 1;

@@ -320,7 +320,7 @@ fn follow(
             change(InstanceChange::DeregisterOne(native_id(&id)))
         }
         Route::Maintenance(id) => {
-            let maintenance = maintenance(id.as_deref(), request, access(), from.view, cx)?;
+            let maintenance = maintenance(id.as_deref(), request, access(), from.view)?;
             Next::Change(Effect::Maintenance(client, maintenance))
         }
     })
@@ -349,7 +349,6 @@ fn maintenance(
     request: &Request,
     access: CheckAccess,
     view: View<'_>,
-    cx: &Cx<'_>,
 ) -> Result<Maintenance, Response> {
     let begins =
         params::flag(request, "enable")?.ok_or_else(|| refuse(400, "add enable=true or enable=false"))?;
@@ -357,8 +356,7 @@ fn maintenance(
 
     let is_registration = matches!(found, Some((_, Source::Registration))) && access.of_registrations;
     let kind = match access.of_host {
-        _ if is_registration && cx.settings.dynamic.has_exact_registrations => DrainKind::OneRegistration,
-        _ if is_registration => DrainKind::Ordinary,
+        _ if is_registration => DrainKind::OneRegistration,
         HostChecks::All => DrainKind::Ordinary,
         HostChecks::OfLoopback => DrainKind::ByLoopback,
         HostChecks::None => {

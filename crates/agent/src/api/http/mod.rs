@@ -25,7 +25,7 @@ use self::permit::{Permit, Right};
 use self::request::Request;
 use self::response::{JSON, Response, begin_stream, refuse};
 use self::routes::Next;
-use self::session::{Activity, Incoming, Session, Wanted, of_largest_account};
+use self::session::{Activity, Incoming, Session, Wanted, dispensable};
 use self::transfer::Transfer;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
@@ -77,7 +77,7 @@ impl Http {
     fn accept(&mut self, conn: u64, from: SocketAddr, cx: &mut Cx<'_>) {
         if self.sessions.len() >= HTTP_CONNECTIONS {
             // The one that was silent for the longest time has the least to lose.
-            let silent = of_largest_account(self.sessions.values())
+            let silent = dispensable(self.sessions.values())
                 .min_by_key(|session| (session.is_streaming(), session.active_at));
             if let Some(conn) = silent.map(|session| session.conn) {
                 cx.counters.rpc += 1;

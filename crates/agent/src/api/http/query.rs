@@ -9,7 +9,7 @@ use crate::text::gojson::text;
 use serde_json::json;
 use villein_core::Node;
 use villein_core::command::QueryParams;
-use villein_core::expression::{Allowance, Expression, Extent};
+use villein_core::expression::{Allowance, Expression, Extent, anchored};
 use villein_core::gotext::parse_duration;
 use villein_core::limits::QUERY_EXPRESSIONS_TEXT;
 use villein_core::member::{Event, Status};
@@ -47,10 +47,10 @@ impl PendingQuery {
             if at + 1 == tag.len() {
                 // Expressions of queries match a part of the value, so only anchors mean "nothing".
                 return Err(format!(
-                    "tag={tag} has an empty expression, which matches all hosts: use tag={tag}^$ for hosts without this tag"
+                    "tag={tag} has an empty expression: use tag={tag}^$ for hosts without this tag"
                 ));
             }
-            tags.push((Text::from(&tag[..at]), Text::from(&tag[at + 1..])));
+            tags.push((Text::from(&tag[..at]), anchored(&tag[at + 1..])));
         }
         let mut allowance = Allowance::new(tags.len(), QUERY_EXPRESSIONS_TEXT).ok_or("too many tags")?;
         let mut compiled = Vec::new();

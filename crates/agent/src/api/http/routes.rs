@@ -202,7 +202,7 @@ fn stream(request: &Request) -> Next {
 }
 
 fn fire(request: &Request, body: &[u8]) -> Next {
-    let coalesce = match request.flag("coalesce", true) {
+    let coalesce = match request.flag("coalesce", false) {
         Ok(coalesce) => coalesce,
         Err(why) => return Next::Answer(refuse(400, &why)),
     };

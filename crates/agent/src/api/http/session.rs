@@ -29,12 +29,18 @@ use villein_core::time::Instant;
 
 type Body = Vec<u8>;
 
+/// Connections without a request that are spared at the limit. The driver accepts at most 64 before the agent hears of them,
+/// so a prompt client's request is read long before its connection is the oldest of these.
+const UNIDENTIFIED_CONNECTIONS: usize = 256;
+
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) conn: u64,
     pub(crate) peer: SocketAddr,
     /// That of its last request.
     pub(crate) account: Account,
+    /// Whether the head of any request has been read.
+    has_made_request: bool,
     /// Bytes that are charged to it.
     charged: usize,
     /// Bytes of requests that are not handled yet.
@@ -125,6 +131,7 @@ impl Session {
             conn,
             peer,
             account: if is_on_socket(peer) { Account::Operator } else { Account::Anonymous },
+            has_made_request: false,
             charged: 0,
             input: Vec::new(),
             chunks: Chunks::default(),
@@ -196,6 +203,10 @@ impl Session {
         }
     }
 
+    fn identified_account(&self) -> Option<Account> {
+        (self.has_made_request || self.account == Account::Operator).then_some(self.account)
+    }
+
     fn is_over_allowance(&self, cx: &Cx<'_>) -> bool {
         self.charged > 0 && cx.buffers.is_full(self.account)
     }
@@ -245,6 +256,7 @@ impl Session {
     fn read_request(&mut self, cx: &mut Cx<'_>) -> Result<Option<(Request, Option<Body>)>, Response> {
         let Some((request, head)) = Request::read(&self.input)? else { return Ok(None) };
         self.account = access::account(&request, self.peer, cx.settings);
+        self.has_made_request = true;
         if request.is_for_keys() {
             let may_write = access::grant(&request, self.peer, cx.settings).writes();
             self.body_limit = if may_write { KV_BODY } else { HTTP_BODY };
@@ -455,12 +467,21 @@ impl Session {
     }
 }
 
-/// The connections of the account that has most. One of them makes room, so that a flood displaces only itself.
-pub(crate) fn of_largest_account<'a>(
+/// The connections of which one makes room for a new one, so that a flood displaces only itself.
+///
+/// These are the connections of the account that has most. A connection has no account until its first request has been read,
+/// and may well be about to show a token. So such connections give way only if they are a flood themselves.
+pub(crate) fn dispensable<'a>(
     sessions: impl Iterator<Item = &'a Session> + Clone,
 ) -> impl Iterator<Item = &'a Session> {
-    let mut ledger = Ledger::default();
-    sessions.clone().for_each(|session| ledger.add(session.account, 1));
-    let largest = ledger.largest();
-    sessions.filter(move |session| Some(session.account) == largest)
+    let (mut ledger, mut unidentified) = (Ledger::default(), 0);
+    for session in sessions.clone() {
+        match session.identified_account() {
+            Some(account) => ledger.add(account, 1),
+            None => unidentified += 1,
+        }
+    }
+
+    let largest = if unidentified > UNIDENTIFIED_CONNECTIONS { None } else { ledger.largest() };
+    sessions.filter(move |session| session.identified_account() == largest)
 }

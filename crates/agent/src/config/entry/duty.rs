@@ -21,6 +21,9 @@ use villein_core::time::Duration;
 /// Default of `grace`, in nanoseconds.
 const GRACE: u64 = 10_000_000_000;
 
+/// The default of `ends_in` for a duty with a `stop` command, in nanoseconds. Most services stop within that time.
+const STOP_TIME: u64 = 10_000_000_000;
+
 /// Default of `every` and `timeout`, in nanoseconds.
 const CHECK_TIME: i64 = 5_000_000_000;
 
@@ -110,9 +113,17 @@ impl DutyRule {
             take_back_after_ns: spec.take_back_after_ns.map(nanos),
             at_most: spec.at_most.and_then(|most| u8::try_from(most).ok()).unwrap_or(1),
             grace_ns: spec.grace_ns.map_or(GRACE, nanos),
-            ends_in_ns: spec.ends_in_ns.map_or(0, nanos).max(for_addresses),
+            ends_in_ns: spec.ends_in_ns.map_or(default_ends_in(spec), nanos).max(for_addresses),
         }
     }
+}
+
+/// The guard can kill a `run` command in time, but has to wait for a `stop` command. Without a quorum, each side of a partition
+/// runs the duty anyway, so a delay would prevent nothing.
+fn default_ends_in(spec: &RawDuty) -> u64 {
+    let has_start = spec.start.as_ref().is_some_and(|start| !start.is_empty());
+    let has_real_stop = spec.stop.as_ref().is_some_and(|stop| stop.trim_ascii() != b"true");
+    if needs_quorum(spec) && has_start && has_real_stop { STOP_TIME } else { 0 }
 }
 
 fn needs_quorum(spec: &RawDuty) -> bool {
@@ -363,6 +374,20 @@ mod tests {
             rules(&file(r#""run": "x""#).duties, scope)[0].work
         };
         assert_eq!(work(&["a".into()]), work(&[]));
+    }
+
+    #[test]
+    fn only_a_real_stop_command_under_a_quorum_has_a_default_ends_in() {
+        let scope = LeaseScope { node_name: &"a".into(), time: Duration::from_secs(5), voters: &[] };
+        for (keys, seconds) in [
+            (r#""start": "x", "stop": "y""#, 10),
+            (r#""start": "x", "stop": "y", "ends_in": "0s""#, 0),
+            (r#""start": "x", "stop": "y", "quorum": false"#, 0),
+            (r#""start": "x", "stop": "true""#, 0),
+            (r#""run": "x", "stop": "y""#, 0),
+        ] {
+            assert_eq!(rules(&file(keys).duties, scope)[0].ends_in_ns, seconds * 1_000_000_000, "{keys}");
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ use crate::config::entry::check::{Method, Url, resembles_http_path};
 use crate::text::secrets::{OMITTED, hide_credentials};
 use std::net::IpAddr;
 use std::ops::Range;
+use villein_core::text::Text;
 use villein_text::address::split_port;
 
 /// Programs that succeed whatever their input is.
@@ -72,6 +73,33 @@ pub(super) fn lint(file: &File) -> Vec<(String, Flaw)> {
         add(format!("duties[{at}].leader_check"), spec.leader_check.as_deref().and_then(without_port));
     }
     found
+}
+
+/// The commands of checks that succeed although what they check has failed, each with its key.
+pub fn never_failing(file: &File) -> Vec<(String, &Text)> {
+    let mut all = Vec::new();
+    for (at, spec) in file.services.iter().enumerate() {
+        all.push((format!("services[{at}].check"), &spec.check));
+        for (number, one) in spec.checks.iter().enumerate() {
+            all.push((format!("services[{at}].checks[{number}].check"), &one.check));
+        }
+    }
+    for (at, spec) in file.checks.iter().enumerate() {
+        all.push((format!("checks[{at}].check"), &spec.check));
+        all.push((format!("checks[{at}].command"), &spec.command));
+    }
+    for (at, spec) in file.duties.iter().enumerate() {
+        all.push((format!("duties[{at}].check"), &spec.check));
+        all.push((format!("duties[{at}].leader_check"), &spec.leader_check));
+    }
+
+    let never_fails = |text: &Text| {
+        matches!(Method::of_host(text), Ok(Method::Command(_)))
+            && of_command(text.to_string().trim()).is_some()
+    };
+    all.into_iter()
+        .filter_map(|(key, text)| Some((key, text.as_ref().filter(|text| never_fails(text))?)))
+        .collect()
 }
 
 fn of_service(text: Option<&[u8]>, port: Option<i64>) -> Option<Flaw> {

@@ -110,11 +110,6 @@ pub(crate) const HTTP_PORT: Need = Need::new(
     |Context { config, .. }| has_tcp(&config.http_addr) || has_tcp(&config.consul_addr),
 );
 
-pub(crate) const CONSUL: Need =
-    Need::new("'consul_addr' or 'catalog_socket'", "set one of them", |context| {
-        serves_consul(context.config)
-    });
-
 pub(crate) const CONSUL_OR_DNS: Need = Need::new(
     "'consul_addr', 'catalog_socket' or 'dns_addr'",
     "set one of them",
@@ -139,6 +134,11 @@ pub(crate) const ENCRYPTION: Need = Need::new(
         config.encrypt_key.is_some() || config.keyring_file.is_some() || may_have_store(config)
     },
 );
+
+pub(crate) const NO_KEY: Need =
+    Need::new("a host without an encryption key", "remove this setting", |Context { config, .. }| {
+        config.encrypt_key.is_none() && config.keyring_file.is_none() && config.join_token_file.is_none()
+    });
 
 pub(crate) const LABEL: Need = Need::new("a label", "set 'label'", |Context { config, .. }| {
     config.label.is_some() || may_have_store(config)

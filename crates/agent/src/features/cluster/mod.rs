@@ -2,6 +2,7 @@
 //!
 //! This file only dispatches. The node does the gossip; the parts here decide what an operator sees of it.
 
+mod admission;
 mod banner;
 mod connectivity;
 mod discovery;
@@ -22,6 +23,7 @@ pub(crate) use self::lifecycle::LifecycleState;
 pub use self::lifecycle::{EXIT_MISCONFIGURED, EXIT_RESTART};
 pub(crate) use self::runtime_tags::RuntimeTags;
 
+use self::admission::Admission;
 use self::connectivity::Connectivity;
 use self::discovery::Discovery;
 use self::expulsion::Expulsion;
@@ -35,11 +37,13 @@ use crate::cx::Cx;
 use crate::cx::effect::{JoinOutcome, JoinPurpose, ReplyTo};
 use crate::cx::fanout::Answers;
 use crate::cx::request::{RequestId, Response};
-use crate::io::{ChildId, Printed, ResolveId, SaveId, Signal};
+use crate::cx::state_file::StateFile;
+use crate::io::{ChildId, FileContents, FileId, Printed, ResolveId, SaveId, Signal};
 use crate::model::contact::StaleReason;
 use crate::model::tags::TagChange;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use villein_core::Node;
 use villein_core::command::Reply;
 use villein_core::crypto::Key;
 use villein_core::io::StreamId;
@@ -54,6 +58,7 @@ use villein_rpc::expel::Expel;
 #[derive(Debug)]
 pub(crate) struct Cluster {
     lifecycle: Lifecycle,
+    admission: Admission,
     joins: Joins,
     seeds: Seeds,
     discovery: Option<Discovery>,
@@ -141,6 +146,7 @@ pub(crate) enum Input<'a> {
     },
     Saved(SaveId, Result<(), &'a str>),
     PersistNext,
+    File(FileId, &'a Result<Option<FileContents>, &'a str>),
 }
 
 /// State of the cluster feature.
@@ -192,6 +198,7 @@ impl Cluster {
             .collect();
         Cluster {
             lifecycle: Lifecycle::new(),
+            admission: Admission::new(settings),
             joins: Joins::default(),
             seeds: Seeds::new(&seeds, healing_seed),
             discovery: settings.discover.as_ref().map(discovery),
@@ -238,7 +245,7 @@ impl Cluster {
             Input::AbsenceAnnounced => self.lifecycle.on_announced(cx),
             Input::LeaveReply(reply) => self.lifecycle.on_left(reply, cx),
             Input::NameLost { matching, responses } => self.lifecycle.on_name_lost(matching, responses, cx),
-            Input::Join { purpose, texts, replay } => self.joins.begin(purpose, texts, replay, cx),
+            Input::Join { purpose, texts, replay } => self.join(purpose, texts, replay, cx),
             Input::Resolved(id, result) => self.joins.on_resolved(id, result, cx),
             Input::JoinReply(number, reply) => self.joins.on_reply(number, reply, cx),
             Input::JoinEnded(outcome) => self.on_join_ended(outcome, cx),
@@ -271,6 +278,7 @@ impl Cluster {
                 None => {}
             },
             Input::PersistNext => self.persistence.advance(cx),
+            Input::File(id, result) => _ = StateFile::Unjoined.on_file(id, result, cx),
         }
     }
 
@@ -305,6 +313,18 @@ impl Cluster {
             lost_address: self.lost_address,
             is_tags_file_behind: self.persistence.is_behind(),
         }
+    }
+
+    /// Whether the node must refuse all other hosts.
+    pub(crate) fn is_closed(&self, settings: &Settings, node: &Node) -> bool {
+        self.admission.is_closed(settings, node)
+    }
+
+    fn join(&mut self, purpose: JoinPurpose, texts: &[Text], replay: bool, cx: &mut Cx<'_>) {
+        if !texts.is_empty() {
+            self.admission.on_join();
+        }
+        self.joins.begin(purpose, texts, replay, cx);
     }
 
     /// Refuses a change of the enrollment that another one, or the agent's exit, could overtake.
@@ -342,6 +362,7 @@ impl Cluster {
             discovery.handle(mdns::Input::Tick, cx);
         }
         self.lifecycle.on_tick(cx);
+        self.admission.on_tick(cx);
         self.seeds.on_tick(cx);
         self.persistence.on_tick(cx);
         self.joins.forget_rejection(cx);

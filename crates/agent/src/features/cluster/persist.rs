@@ -7,6 +7,7 @@
 
 use super::enrollment::Plan;
 use super::lifecycle::Restart;
+use crate::config::enrollment::{Enrollment, KeyringOrigin};
 use crate::config::kept::keys_text;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
@@ -46,8 +47,18 @@ enum Change {
         token: u64,
         keys: Vec<Key>,
     },
+    NewKeyring(NewKeyring),
     /// The contents of a file that a step of replacing the key changes.
     Expulsion(Secret),
+}
+
+/// The first change of keys on a host without a keyring file. The enrollment names that file before the file is written: after a
+/// crash between the two, the next agent creates it from `encrypt_key`, which the cluster still accepts.
+#[derive(Debug)]
+struct NewKeyring {
+    token: u64,
+    keys: Vec<Key>,
+    path: PathBuf,
 }
 
 /// A write that another part waits for.
@@ -68,6 +79,7 @@ enum Saving {
     Keys {
         token: u64,
     },
+    NewKeyring(NewKeyring),
     Expulsion,
 }
 
@@ -110,17 +122,24 @@ impl Persistence {
         }
     }
 
-    /// Writes changed keys to the keyring file.
+    /// Writes changed keys to the keyring file. A host without one gets it now.
     pub(crate) fn save_keyring(&mut self, token: u64, keys: &[Key], cx: &mut Cx<'_>) {
-        let Some(path) = cx.settings.keyring_file.clone() else {
-            cx.command(ReplyTo::Nobody, Command::KeyringKept { token, result: Ok(()) });
-            return;
-        };
         if self.changes.len() >= KEPT_CHANGES {
             keys_not_saved(token, "too many changes are waiting to be written", cx);
             return;
         }
-        self.changes.push_back((path, Change::Keys { token, keys: keys.to_vec() }));
+
+        let (settings, keys) = (cx.settings, keys.to_vec());
+        if let Some(path) = settings.keyring_file.clone() {
+            self.changes.push_back((path, Change::Keys { token, keys }));
+        } else if let Some(keyring_file) = settings.default_keyring_file.clone()
+            && let Some(path) = settings.state_file(Enrollment::EXTENSION)
+        {
+            self.changes
+                .push_back((path, Change::NewKeyring(NewKeyring { token, keys, path: keyring_file })));
+        } else {
+            cx.command(ReplyTo::Nobody, Command::KeyringKept { token, result: Ok(()) });
+        }
         self.advance(cx);
     }
 
@@ -159,6 +178,11 @@ impl Persistence {
                 Change::Keys { token, keys } => {
                     self.save(path, keys_text(&keys), Saving::Keys { token }, cx);
                 }
+                Change::NewKeyring(new) => {
+                    let enrollment =
+                        Enrollment { keyring: KeyringOrigin::Created, ..cx.settings.enrollment.clone() };
+                    self.save(path, enrollment.encode(), Saving::NewKeyring(new), cx);
+                }
                 Change::Expulsion(text) => self.save(path, text.reveal(), Saving::Expulsion, cx),
             }
         }
@@ -187,7 +211,8 @@ impl Persistence {
         let (_, saved) = self.saving.take_if(|(saving, _)| *saving == id)?;
         // The next change starts from the result of this one, once the node has it.
         cx.emit(Effect::PersistNext);
-        let file = if matches!(saved, Saving::Keys { .. }) { FailedFile::Keyring } else { FailedFile::Tags };
+        let is_of_keys = matches!(saved, Saving::Keys { .. } | Saving::NewKeyring(_));
+        let file = if is_of_keys { FailedFile::Keyring } else { FailedFile::Tags };
         match result {
             // A failure changes nothing, and only concerns the client.
             _ if matches!(saved, Saving::Enrollment(..) | Saving::Expulsion) => {}
@@ -220,7 +245,13 @@ impl Persistence {
             (Saving::Keys { token }, Ok(())) => {
                 cx.command(ReplyTo::Nobody, Command::KeyringKept { token, result: Ok(()) });
             }
-            (Saving::Keys { token }, Err(why)) => keys_not_saved(token, why, cx),
+            (Saving::NewKeyring(NewKeyring { token, keys, path }), Ok(())) => {
+                cx.emit(Effect::UseKeyringFile(path.clone()));
+                self.changes.push_front((path, Change::Keys { token, keys }));
+            }
+            (Saving::Keys { token } | Saving::NewKeyring(NewKeyring { token, .. }), Err(why)) => {
+                keys_not_saved(token, why, cx);
+            }
         }
         None
     }

@@ -41,6 +41,13 @@ impl<'a> Report<'a> {
             self.0.failures.iter().map(move |(program, (at, how))| (&**program, now.since(*at), &**how));
         all.filter(|(_, age, _)| *age < HANDLER_FAULT_MEMORY)
     }
+
+    /// The programs whose queues have dropped events lately: each with the time since then, and the number of lost events.
+    pub(crate) fn recent_drops(self, now: Instant) -> impl Iterator<Item = (String, Duration, u64)> {
+        let all =
+            self.0.drops().map(move |(command, at, count)| (program_name(command), now.since(at), count));
+        all.filter(|(_, age, _)| *age < HANDLER_FAULT_MEMORY)
+    }
 }
 
 /// Counters of one handler, for `stats`.

@@ -99,6 +99,19 @@ fn a_failure_is_reported_by_its_program_until_it_passes_or_expires() {
 }
 
 #[test]
+fn default_queue_holds_a_burst_and_a_dropped_event_is_reported() {
+    for (handler, dropped) in [("user=deploy", 0), ("{queue=10}user=deploy", 4989)] {
+        let mut bench = Bench::new(&[handler]);
+        (0..5000).for_each(|_| bench.fire("a"));
+        bench.ends(0, b"");
+
+        assert_eq!(bench.counts()[0].dropped, dropped);
+        let reported = bench.handlers.report().recent_drops(Instant::ORIGIN).count();
+        assert_eq!(reported, usize::from(dropped > 0), "a later success does not bring an event back");
+    }
+}
+
+#[test]
 fn only_running_scripts_have_deadlines() {
     let mut bench = Bench::new(&["{timeout=1m}user=x", "{concurrency=9,timeout=300ms}user=y"]);
     assert_eq!(bench.handlers.deadline(), None);

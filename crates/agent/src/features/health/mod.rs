@@ -44,6 +44,7 @@ use crate::config::entry::check::CheckRule;
 use crate::config::entry::service::ServiceRule;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{Maintenance, RegisterError, RequestId, Response};
+use crate::cx::state_file::StateFile;
 use crate::cx::{Cx, child};
 use crate::io::tls::Validity;
 use crate::io::{ChildId, ChildStatus, Clock, FileContents, FileId};
@@ -146,7 +147,7 @@ pub(crate) enum Input<'a> {
 }
 
 impl Health {
-    /// Creates the state of an agent that starts. It restores a drain from the snapshot or the tags file, and has the node
+    /// Creates the state of an agent that starts. It restores a drain from the snapshot, the run directory or the tags file, and has the node
     /// announce it from the beginning. A host with checks is out of service until they have passed, unless
     /// [`Input::BootKnown`] shows that their stored results are from the same boot.
     pub(crate) fn new(settings: &mut Settings, restored: &Restored, now: Instant) -> Health {
@@ -154,7 +155,9 @@ impl Health {
             .map(|name| settings.node.tags.remove(name.as_bytes()).filter(|_| settings.tags_file.is_some()));
         let in_tags_file = from_tags(unavailable, &services.unwrap_or_default());
         let file_drains = drained_names(&in_tags_file);
-        let stored = if restored.drained.is_empty() { in_tags_file } else { restored.drained.to_string() };
+        let sources =
+            [restored.drained.to_string(), std::mem::take(&mut settings.saved_drains), in_tags_file];
+        let stored = sources.into_iter().find(|text| !text.is_empty()).unwrap_or_default();
         let saved = SavedHealth::parse(&stored);
         let health = Health {
             drain: saved.drain.clone(),
@@ -198,6 +201,7 @@ impl Health {
             Input::Renamed(ids) => self.services.drains.on_renamed(ids),
             Input::ProcessStarted => self.backup.open(cx),
             Input::File(id, result) => {
+                StateFile::Health.on_file(id, result, cx);
                 if self.backup.on_file(id, result, &mut self.services.drains, cx) {
                     self.services.match_drains(cx);
                     self.publish(cx);
@@ -514,6 +518,7 @@ impl Health {
         if self.stored != text {
             self.stored.clone_from(&text);
             cx.command(ReplyTo::Nobody, Command::RememberDrained(text.into()));
+            keep_drains_without_snapshot(saved, cx);
         }
     }
 
@@ -534,6 +539,15 @@ impl Health {
         let (change, _) = self.change(cx);
         cx.emit(Effect::PublishHealth(ReplyTo::Drained(client, cx.clock.now), change));
     }
+}
+
+/// Stores the drains in the run directory. That does nothing if the agent has a snapshot.
+fn keep_drains_without_snapshot(mut saved: SavedHealth, cx: &mut Cx<'_>) {
+    if saved.drain.is_none() && saved.services.iter().all(|service| service.drain.is_none()) {
+        return StateFile::Health.remove(cx);
+    }
+    saved.forget_results();
+    StateFile::Health.write(saved.to_string().into_bytes(), cx);
 }
 
 /// The target of a drain, for the log.

@@ -145,13 +145,6 @@ impl<'a> Report<'a> {
         self.feature.registrations.get(id)?.sent.as_ref()
     }
 
-    /// The IDs of the registrations that have sent a name of this host, each with that name, if the catalog has its IP address.
-    pub(crate) fn lost_host_names(self, cx: &Cx<'_>) -> Vec<(&'a str, &'a str)> {
-        let all = self.feature.registrations.iter().filter(|_| !cx.settings.dynamic.has_exact_registrations);
-        let rewritten = all.filter_map(|(id, one)| Some((id.as_str(), one.rewritten_address(cx)?)));
-        rewritten.filter(|(_, sent)| !sent.is_empty() && cx.settings.is_own_name(sent)).collect()
-    }
-
     /// The registrations whose instance has another ID, each with that ID.
     pub(crate) fn twins(self) -> BTreeMap<String, String> {
         let renamed = self.feature.registrations.iter().filter(|(id, one)| **id != one.twin.instance);
@@ -189,7 +182,7 @@ impl Instances {
             }
             Input::HostShutsDown => {
                 // A file that has not been read yet may have registrations to keep.
-                let is_known = self.is_read() || !cx.settings.dynamic.keeps_registrations;
+                let is_known = self.is_read();
                 self.phase = Phase::Ended;
                 if is_known && StateFile::Instances.exists(cx) {
                     let rest =
@@ -209,6 +202,7 @@ impl Instances {
                 let critical: BTreeSet<&String> = critical.map(|state| &state.identity.id).collect();
                 self.checks_mut().for_each(|check| check.is_critical = critical.contains(&check.spec.id));
                 self.note_failures(states);
+                self.confirm_open_ports(states);
             }
             Input::File(id, result) => self.on_file(id, &result, cx),
             Input::DockerData(id, bytes) => self.docker.on_data(id, bytes, cx),
@@ -234,6 +228,16 @@ impl Instances {
             dropped_at: self.dropped_at,
             replacements: &self.replacements,
             feature: self,
+        }
+    }
+
+    /// A registration without checks is always healthy again once its port has been open.
+    fn confirm_open_ports(&mut self, states: &[CheckState]) {
+        for state in states.iter().filter(|state| state.status == Status::Passing) {
+            if let Some(one) = self.registrations.get_mut(&state.instance).filter(|one| one.awaits_port()) {
+                one.is_unconfirmed = false;
+                self.is_dirty = true;
+            }
         }
     }
 
@@ -269,6 +273,7 @@ impl Instances {
             registrations,
             mut sent,
             mut twins,
+            unconfirmed,
             retired,
             resolved,
             host_checks,
@@ -284,6 +289,7 @@ impl Instances {
                 && checks.into_iter().try_for_each(|check| one.add(check, Origin::Accepted, cx)).is_ok()
             {
                 one.sent = sent.remove(&one.endpoint().id);
+                one.is_unconfirmed = unconfirmed.contains(&one.endpoint().id);
                 one.twin = twins
                     .remove(&one.endpoint().id)
                     .filter(|twin| is_id(twin.instance.as_bytes()))
@@ -557,6 +563,12 @@ impl Instances {
                 .iter()
                 .filter(|(id, one)| one.twin != Twin::first(id))
                 .map(|(id, one)| (id.clone(), one.twin.clone()))
+                .collect(),
+            unconfirmed: self
+                .registrations
+                .iter()
+                .filter(|(_, one)| one.awaits_port())
+                .map(|(id, _)| id.clone())
                 .collect(),
             retired: self.retired.all.clone(),
             resolved: self.docker.resolved.clone(),

@@ -26,6 +26,8 @@ pub(super) struct Registration {
     base: ServiceRule,
     pub(super) checks: Vec<TimedCheck>,
     pub(super) expires: Option<Countdown>,
+    /// Whether it is from an earlier boot, and has neither been registered again nor had its port open since.
+    pub(super) is_unconfirmed: bool,
 }
 
 impl Registration {
@@ -45,6 +47,7 @@ impl Registration {
             twin: Twin::first(&base.endpoint.id),
             base,
             checks: Vec::new(),
+            is_unconfirmed: false,
             expires: ttl.map(|ttl| Countdown::new(ttl, cx.uptime())),
         })
     }
@@ -71,10 +74,11 @@ impl Registration {
     pub(super) fn rule(&self, is_shared: bool, cx: &Cx<'_>) -> ServiceRule {
         let mut rule = self.base.clone();
         rule.twin = is_shared.then(|| self.twin.clone());
-        if cx.settings.dynamic.has_exact_registrations {
-            rule.endpoint.sent_address = self.rewritten_address(cx).map(str::to_owned);
-        }
+        rule.endpoint.sent_address = self.rewritten_address(cx).map(str::to_owned);
 
+        if self.awaits_port() {
+            rule.checks[0].method = Method::Listens(rule.endpoint.service.port);
+        }
         rule.checks.retain(|check| self.checks.is_empty() || check.method != Method::Nothing);
         rule.checks.extend(self.checks.iter().map(|check| check.rule.clone()));
         if let [only] = &rule.checks[..]
@@ -86,9 +90,17 @@ impl Registration {
         rule
     }
 
+    /// Whether it is out of service until its port is open. Without any check, it would get traffic as soon as its host has
+    /// booted, even if its program never starts again.
+    pub(super) fn awaits_port(&self) -> bool {
+        let has_no_check =
+            self.checks.is_empty() && self.base.checks.iter().all(|one| one.method == Method::Nothing);
+        self.is_unconfirmed && has_no_check && self.endpoint().is_port_of_host()
+    }
+
     /// The `Address` that its client has sent, if the instance has another one. Loopback does not count, because it would
     /// lead the clients on other hosts to themselves.
-    pub(super) fn rewritten_address(&self, cx: &Cx<'_>) -> Option<&str> {
+    fn rewritten_address(&self, cx: &Cx<'_>) -> Option<&str> {
         let sent = &*self.sent.as_ref()?.address;
         let bare = sent.trim_matches(['[', ']']).trim_end_matches('.');
         let is_loopback = match bare.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
@@ -111,6 +123,7 @@ impl Registration {
         self.request == other.request
             && self.sent == other.sent
             && self.twin == other.twin
+            && self.awaits_port() == other.awaits_port()
             && self.checks.iter().map(|one| &one.spec).eq(other.checks.iter().map(|one| &one.spec))
     }
 

@@ -178,7 +178,6 @@ impl Instances {
         spec.status.get_or_insert_with(|| Heartbeat::Critical("no heartbeat yet".to_owned()));
         let check = TimedCheck::new(ConsulCheck { remove_after: None, ..spec }, None, Origin::Request, cx)
             .map_err(invalid)?;
-        self.dropped.retain(|label| *label != check.rule.name);
         check.put(&mut self.host_checks, cx.uptime());
         self.announce_host_checks(cx);
         Ok(())

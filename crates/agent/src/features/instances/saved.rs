@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::docker::{SavedContainer, SavedImages};
 use super::release_0_4::{self, Terms};
 use super::retired::Declarations;
-use crate::config::entry::registration::REGISTERED_CHECK;
 use crate::config::entry::registration_json::{from_json, to_json};
 use crate::cx::request::AsSent;
 use crate::model::service::consul_check::ConsulCheck;
-use crate::model::service::endpoint::{label, native_id};
+use crate::model::service::endpoint::label;
 use crate::model::service::twin::Twin;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -27,6 +26,8 @@ pub(super) struct Saved {
     pub(super) sent: BTreeMap<String, AsSent>,
     /// The same for those that are not the first at their address.
     pub(super) twins: BTreeMap<String, Twin>,
+    /// The IDs of the registrations of the Consul API that have shown no sign of life since a boot.
+    pub(super) unconfirmed: BTreeSet<String>,
     pub(super) host_checks: Vec<ConsulCheck>,
     /// The labels of what a reboot has dropped.
     pub(super) dropped: Vec<String>,
@@ -97,6 +98,8 @@ struct File {
     sent: BTreeMap<String, AsSent>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     twins: BTreeMap<String, Twin>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    unconfirmed: BTreeSet<String>,
 }
 
 impl Saved {
@@ -123,6 +126,7 @@ impl Saved {
             terms: BTreeMap::new(),
             sent: self.sent,
             twins: self.twins,
+            unconfirmed: self.unconfirmed,
             checked,
             host_checks: self.host_checks,
             retired: self.retired,
@@ -132,25 +136,24 @@ impl Saved {
         serde_json::to_vec(&file).expect("keys are strings")
     }
 
-    /// What is left of it in the next boot. A registration with a TTL of its own belongs to a process, which has ended.
+    /// What is left of it in the next boot: all that has come through the Consul API, and with `keeps_registrations` the rest too.
+    /// A registration with a TTL of its own belongs to a process, which has ended.
     pub(super) fn after_reboot(self, keeps_registrations: bool) -> Saved {
         let Saved { mut registrations, mut host_checks, mut dropped, mut sent, mut twins, images, .. } = self;
-        for (request, _) in
-            registrations.extract_if(.., |(one, _)| !keeps_registrations || !one.ttl.is_empty())
-        {
+        let is_kept =
+            |one: &Register| one.ttl.is_empty() && (keeps_registrations || sent.contains_key(&id(one)));
+        let ended: Vec<_> = registrations.extract_if(.., |(one, _)| !is_kept(one)).collect();
+        for (request, _) in ended {
             dropped.push(label(&request.name.to_string(), &id(&request)));
             sent.remove(&id(&request));
             twins.remove(&id(&request));
         }
-        if !keeps_registrations {
-            dropped.extend(
-                host_checks.drain(..).map(|check| format!("{REGISTERED_CHECK}{}", native_id(&check.id))),
-            );
-        }
+
         for check in registrations.iter_mut().flat_map(|(_, checks)| checks).chain(&mut host_checks) {
             check.status = None;
         }
-        Saved { registrations, sent, twins, host_checks, dropped, images, ..Saved::default() }
+        let unconfirmed = sent.keys().cloned().collect();
+        Saved { registrations, sent, twins, unconfirmed, host_checks, dropped, images, ..Saved::default() }
     }
 
     /// Whether the file proves that the host has booted since it was written.
@@ -174,6 +177,7 @@ impl Saved {
             dropped: file.dropped,
             sent: file.sent,
             twins: file.twins,
+            unconfirmed: file.unconfirmed,
             retired: file.retired,
             resolved: file.resolved,
             containers: file.containers,

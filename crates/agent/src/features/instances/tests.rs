@@ -4,10 +4,11 @@ use super::*;
 use crate::config::Settings;
 use crate::config::entry::check::Method;
 use crate::config::entry::service::ServiceRule;
-use crate::cx::request::{CheckAccess, CheckChange, HostChecks, KeptChecks};
+use crate::cx::request::{AsSent, CheckAccess, CheckChange, HostChecks, KeptChecks};
 use crate::cx::state_file::StateFiles;
 use crate::cx::testing::{CLIENT, TestCx};
 use crate::io::{Action, FileOp};
+use crate::model::service::check_state::{CheckState, Status};
 use crate::model::service::consul_check::{ConsulCheck, Heartbeat, Kind};
 use villein_core::catalog::{List, Lists};
 use villein_core::time::Duration;
@@ -185,6 +186,33 @@ fn kept_registration_must_pass_again_after_a_boot() {
         assert_eq!((&*booted.ids(), booted.feature.report().dropped), ("b", &["web:a".to_owned()][..]));
         assert_eq!(booted.lifetimes(), [0, 0]);
     }
+}
+
+#[test]
+fn consul_registration_outlasts_a_boot_and_awaits_its_port() {
+    let mut host = Host::start("{}", "1", None);
+    let (name, check) = ("web".into(), "none".into());
+    let request = Register { name, id: "a".into(), port: 80, check, ..Register::default() };
+    let sent = Some(Box::new(AsSent { tags: Vec::new(), address: String::new() }));
+    assert_eq!(host.ask(InstanceChange::Register(request.into(), Vec::new(), KeptChecks::All, sent)), Ok(()));
+    host.give(Input::HostShutsDown);
+
+    let only_check = |host: &Host| host.discovered.as_ref().expect("it has started")[0].checks[0].clone();
+    let booted = Host::start("{}", "2", host.file);
+    let mut restarted = Host::start("{}", "2", booted.file);
+    let check = only_check(&restarted);
+    assert_eq!(check.method, Method::Listens(80));
+
+    restarted.give(Input::CheckStates(&[CheckState {
+        service: "web".to_owned(),
+        instance: "a".to_owned(),
+        identity: check.identity,
+        kind: "tcp",
+        schedule: None,
+        status: Status::Passing,
+        output: String::new(),
+    }]));
+    assert_eq!(only_check(&restarted).method, Method::Nothing, "it is as it was registered");
 }
 
 #[test]

@@ -29,8 +29,6 @@ pub(crate) struct Replacement {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// The new one came through the Consul API, without `exact_registrations`.
-    SamePlace,
     /// The new one came from `villein register`, for which twins are one instance.
     SameInstance,
     /// Consul would move the check, and leave a twin that is always healthy.
@@ -45,7 +43,7 @@ impl Cause {
     /// Continues a sentence about the replaced registration.
     pub(crate) fn text(self) -> &'static str {
         match self {
-            Cause::SamePlace | Cause::SameInstance => "which had the same service, address and port",
+            Cause::SameInstance => "which had the same service, address and port",
             Cause::SameCheck => "which had the same service, address and port, and a check with the same ID",
             Cause::Abandoned => {
                 "an abandoned one with the same service, address and port, because the host is at its limit"
@@ -68,10 +66,12 @@ impl Instances {
         let neighbours: Vec<_> =
             others().filter(|old| old.endpoint().service.port > 0).filter(is_at_same_place).collect();
 
-        if previous.is_none() && !(new.sent.is_some() && cx.settings.dynamic.has_exact_registrations) {
+        if previous.is_none() && new.sent.is_none() {
             new.twin = Twin::first(&id);
-            let cause = if new.sent.is_some() { Cause::SamePlace } else { Cause::SameInstance };
-            return neighbours.into_iter().map(|old| (old.endpoint().id.clone(), cause)).collect();
+            return neighbours
+                .into_iter()
+                .map(|old| (old.endpoint().id.clone(), Cause::SameInstance))
+                .collect();
         }
 
         let latest = neighbours.iter().map(|old| &old.twin).max_by_key(|twin| twin.order);

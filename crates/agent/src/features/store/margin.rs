@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 
 use super::requests::Waiter;
 use super::{Report, Store, describe, hosts};
+use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
+use crate::cx::state_file::StateFile;
 use crate::limits::STORE_REQUESTS;
 use crate::model::elections;
 use crate::model::voters::stays;
@@ -140,7 +142,14 @@ fn reply(intent: Intent, answer: Option<&ProgressDetails>, has_last_copy: bool, 
         earlier: answer.map(|answer| answer.earlier.clone()).unwrap_or_default(),
         duties: cx.settings.dynamic.duties.iter().map(|duty| duty.name.clone()).collect(),
         has_last_copy,
+        forgets_drains: !can_store_drains(cx.settings),
     }))
+}
+
+fn can_store_drains(settings: &Settings) -> bool {
+    settings.snapshot_path.is_some()
+        || settings.tags_file.is_some()
+        || StateFile::Health.path(settings).is_some()
 }
 
 /// Says that the quorum needs this host, and why.

@@ -9,6 +9,7 @@ use crate::model::outages::{DepartureMemory, OutageDigest};
 use crate::model::problem::{Acceptance, Coding, Dependency, Problem};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
 use villein_core::text::Text;
 use villein_core::wire::native;
 
@@ -32,6 +33,9 @@ struct ReportCodes {
 
 /// The fourth part after [`PeerMessage::Reported`], since 0.8: the dependencies of each problem. It is left out if none has any.
 type ReportDependencies = Vec<Vec<Dependency>>;
+
+/// The fifth part, since 0.10: the unreachable backends of each problem. It is left out if none has any.
+type ReportBackends = Vec<Vec<SocketAddr>>;
 
 /// Follows [`PeerMessage::Alerts`], since 0.7. The digest of the ledger follows it since 0.9.
 #[derive(Debug, Serialize, Deserialize)]
@@ -141,9 +145,12 @@ impl HostReport {
         let codes = ReportCodes { codings, accepted, uptime_seconds: self.uptime_seconds };
         let dependencies: ReportDependencies =
             self.problems.iter().map(|problem| problem.dependencies.clone()).collect();
+        let backends: ReportBackends = self.problems.iter().map(|problem| problem.backends.clone()).collect();
 
         let message = PeerMessage::Reported(Box::new(HostReport { released_problems, ..self }));
-        if dependencies.iter().all(Vec::is_empty) {
+        if !backends.iter().all(Vec::is_empty) {
+            join(&message, Some(&(outages, elections, codes, dependencies, backends)))
+        } else if dependencies.iter().all(Vec::is_empty) {
             join(&message, Some(&(outages, elections, codes)))
         } else {
             join(&message, Some(&(outages, elections, codes, dependencies)))
@@ -155,6 +162,7 @@ impl HostReport {
         let (PeerMessage::Reported(mut report), mut parts) = split(bytes)? else { return None };
         let codes = parts.report_codes();
         let dependencies = if codes.is_some() { parts.read::<ReportDependencies>() } else { None };
+        let backends = if dependencies.is_some() { parts.read::<ReportBackends>() } else { None };
         let codes = codes.unwrap_or_default();
 
         let mut codings = codes.codings.into_iter();
@@ -162,6 +170,9 @@ impl HostReport {
         report.problems = released.map(|problem| problem.decode(codings.next())).collect();
         for (problem, dependencies) in report.problems.iter_mut().zip(dependencies.into_iter().flatten()) {
             problem.dependencies = dependencies;
+        }
+        for (problem, backends) in report.problems.iter_mut().zip(backends.into_iter().flatten()) {
+            problem.backends = backends;
         }
 
         // An entry with a code of a later release cannot concern a problem that this agent finds.

@@ -24,9 +24,10 @@ pub(crate) use self::released::{Coding, ReleasedProblem};
 pub(crate) use self::table::Code;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use self::row::{Cause, Row, Subject};
-use crate::limits::{PROBLEM_NAMES, PROBLEM_TEXT};
+use crate::limits::{PROBLEM_BACKENDS, PROBLEM_NAMES, PROBLEM_TEXT};
 use crate::model::alerts::AlertId;
 use crate::model::remedy::Remedy;
 use crate::text::time::span;
@@ -140,6 +141,8 @@ pub(crate) struct Problem {
     pub(crate) age: Age,
     /// What can explain it, if that is under maintenance or down.
     pub(crate) dependencies: Vec<Dependency>,
+    /// The backends that its host cannot reach. `drain` does not count on them.
+    pub(crate) backends: Vec<SocketAddr>,
 }
 
 /// How another release has classified a problem that has no row here.
@@ -171,6 +174,7 @@ impl Problem {
             remedy: remedy.into(),
             age: Age::Unknown,
             dependencies: Vec::new(),
+            backends: Vec::new(),
         }
     }
 
@@ -266,6 +270,8 @@ impl Problem {
             text.truncate(text.floor_char_boundary(2 * PROBLEM_TEXT));
             text.shrink_to_fit();
         }
+
+        self.backends.truncate(PROBLEM_BACKENDS);
 
         // A part of the list could explain what the whole would not, so a list that is too large is dropped.
         let has_long_name = self.dependencies.iter().any(|dependency| !dependency.fits(PROBLEM_TEXT));

@@ -210,6 +210,7 @@ impl ReleasedProblem {
             remedy: coding.remedy.unwrap_or(self.remedy),
             age: self.age,
             dependencies: Vec::new(),
+            backends: Vec::new(),
         }
     }
 

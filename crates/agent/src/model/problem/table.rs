@@ -154,8 +154,9 @@ problems! {
         /// The last reload found changes that [need a restart](configuration.md#reloading). Edits without a reload go unnoticed.
         ConfigNeedsRestart = "config-needs-restart": Warning, SETTINGS, Part("configuration"), [pending_restart, pending_voters],
             hidden_by: &[Code::ReloadFailed, Code::ChangePending];
-        /// An event handler has failed. The warning ends when the handler succeeds, or after an hour.
-        HandlerFailed = "handler-failed": Warning, HANDLER, Handler, [failed_handler], repair: Repair::Unknowable;
+        /// An event handler has failed, or its full queue has dropped events. The warning ends after an hour, or for a failure when
+        /// the handler succeeds.
+        HandlerFailed = "handler-failed": Warning, HANDLER, Handler, [failed_handler, dropped_events], repair: Repair::Unknowable;
         /// An event handler has been running for a long time, and delays later events.
         HandlerSlow = "handler-slow": Warning, HANDLER, Handler, [slow_handler];
     }
@@ -174,6 +175,8 @@ problems! {
         KeyCompromised = "key-compromised": Warning, KEY, Host, [sealed], has_own_alert: true;
         /// This host allows `exec`, and members that run Serf or an old release give the key to any local user.
         KeyExposed = "key-exposed": Warning, KEY, Host, [open_keys], has_own_alert: true, repair: Repair::Unknowable;
+        /// Every user of a host can read a file with the cluster's key or a token, judged by the permissions of its whole path.
+        SecretFileReadable = "secret-file-readable": Warning, KEY, File, [readable_secret], has_own_alert: true;
         /// A host has a key, but still sends or accepts unencrypted gossip. This is critical if it keeps the host from the store.
         EncryptionUnfinished = "encryption-unfinished": Warning | Critical, KEY, Host, [unfinished_encryption],
             has_own_alert: true;
@@ -220,18 +223,16 @@ problems! {
         /// A host is at its [limit](services.md#limits) of instances, so it cannot announce its duties, its handlers of
         /// `problem` or its HTTPS ports. Other hosts may then miss a duty's leader or standby, notify twice, or scrape plain HTTP.
         HostListFull = "host-list-full": Warning, SETTINGS, Host, [full_list], has_own_alert: true;
-        /// A reboot has dropped the instances that applications had registered.
+        /// A reboot has dropped instances of `villein register`.
         RegistrationsDropped = "registrations-dropped": Info, SETTINGS, Host, [dropped_registrations], has_own_alert: true;
         /// A registration has removed another one of the same service at the same address and port, during the last day. One of the
         /// two came through the [Consul API](consul-api.md#twins), where Consul would have kept both.
         RegistrationReplaced = "registration-replaced": Info, SETTINGS, Host,
-            [replaced_registration, replaced_by_register, shared_check_id, abandoned_twins], has_own_alert: true;
+            [replaced_by_register, shared_check_id, abandoned_twins], has_own_alert: true;
         /// A host is at its limit, and a new registration has removed a [twin](consul-api.md#twins) that may have been in use. The
         /// warning ends when each of those has been registered again or deregistered through that API, after a day, or with a restart of the agent.
         RegistrationEvicted = "registration-evicted": Warning, SETTINGS, Host, [evicted_twins],
             has_own_alert: true, repair: Repair::Unknowable;
-        /// A client of the Consul API has registered a name of this host as its `Address`, and the catalog shows the IP address.
-        RegistrationNameLost = "registration-name-lost": Info, SETTINGS, Host, [lost_host_name], has_own_alert: true;
         /// A [reader of the Consul API](consul-api.md#drains) has not returned a minute after the agent's start. The warning
         /// expires after a day.
         ConsulReaderMissing = "consul-reader-missing": Warning, SETTINGS, Part("the Consul API"), [missing_reader],

@@ -11,8 +11,10 @@ use super::{Health, Instance, Provider, ServiceName};
 pub(crate) struct Counts(BTreeMap<String, ServiceCount>);
 
 /// The instances of one service.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ServiceCount {
+    /// Whether any instance has been in another state than starting, since the service has had instances.
+    has_had_result: bool,
     by_health: [usize; Health::PRESENT.len()],
     /// Sorted. Nearly every service has only one spelling.
     by_spelling: Vec<(String, usize)>,
@@ -41,6 +43,7 @@ impl Counts {
                     let count = self.entry(new);
                     count.by_health[same.health as usize] -= 1;
                     count.by_health[new.health as usize] += 1;
+                    count.has_had_result |= new.health != Health::Starting;
                 }
                 None => self.add(new),
             }
@@ -55,6 +58,7 @@ impl Counts {
     fn add(&mut self, one: Instance<'_>) {
         let count = self.entry(one);
         count.by_health[one.health as usize] += 1;
+        count.has_had_result |= one.health != Health::Starting;
         match count.find_spelling(one) {
             Ok(at) => count.by_spelling[at].1 += 1,
             Err(at) => count.by_spelling.insert(at, (one.service().0.to_owned(), 1)),
@@ -87,6 +91,11 @@ impl ServiceCount {
         self.by_health.iter().sum()
     }
 
+    /// Whether all its instances still await the first result of their checks.
+    pub(crate) fn is_new(&self) -> bool {
+        !self.has_had_result
+    }
+
     pub(crate) fn has_several_spellings(&self) -> bool {
         self.by_spelling.len() > 1
     }
@@ -95,6 +104,15 @@ impl ServiceCount {
         self.by_spelling.binary_search_by(|(spelling, _)| spelling.as_str().cmp(one.service().0))
     }
 }
+
+/// Compares only the present, because counts that are built from scratch have no past.
+impl PartialEq for ServiceCount {
+    fn eq(&self, other: &ServiceCount) -> bool {
+        self.by_health == other.by_health && self.by_spelling == other.by_spelling
+    }
+}
+
+impl Eq for ServiceCount {}
 
 #[cfg(test)]
 mod tests {

@@ -11,6 +11,7 @@ use super::{Announcement, Blocker, HealthTags, Parts};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
+use crate::cx::state_file::StateFile;
 use crate::features::{Features, health, store};
 use crate::io::Conn;
 use crate::limits::{DRAIN_LAG, DRAIN_NAMED, DRAIN_READERS, DRAIN_RETRY};
@@ -401,6 +402,7 @@ fn agent_blocker(parts: &Parts<'_>, cx: &Cx<'_>) -> Option<String> {
     }
     let unwritten = [
         (cx.node.is_snapshot_behind() || !parts.are_changes_stored, "snapshot"),
+        (StateFile::Health.is_behind(cx), "file in run_dir"),
         // The snapshot overrides the tags file.
         (features.cluster.report().is_tags_file_behind && cx.settings.snapshot_path.is_none(), "tags file"),
     ];

@@ -29,8 +29,8 @@ fn listeners_are_evaluated_by_reach_tokens_and_tls() {
     let local = json!(["127.0.0.2:1", "[::1]:1", "localhost:2", "unix:/h"]);
     for (file, expected) in [
         (json!({}), ""),
-        (json!({"rpc_addr": "127.0.0.1:1"}), "local-changes"),
-        (json!({"rpc_addr": "127.0.0.1:1", "rpc_changes": "group"}), ""),
+        (json!({"rpc_addr": "127.0.0.1:1"}), ""),
+        (json!({"rpc_addr": "127.0.0.1:1", "rpc_changes": "anybody"}), "local-changes"),
         (json!({"rpc_addr": "127.0.0.1:1", "rpc_auth": "hunter2", "http_addr": local}), ""),
         (json!({"rpc_addr": ":1", "rpc_changes": "group"}), "rpc-open"),
         (json!({"rpc_addr": "[::]:1", "rpc_auth": "hunter2"}), "token-in-clear"),

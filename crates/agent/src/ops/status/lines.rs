@@ -52,6 +52,7 @@ impl Line {
             name: problem.name.as_str().into(),
             cause: 0,
             explanation: Text::default(),
+            backends: problem.backends.iter().map(|addr| addr.to_string().into()).collect(),
         };
         Line { problem, record }
     }

@@ -1,7 +1,7 @@
 //! Warns of duties whose hosts have different floating addresses.
 //!
 //! The problem belongs to no host, because nobody can tell which list is wrong. Invariant: it follows from the current catalog, and
-//! not from cached answers, because `drain -safe` takes its absence for acceptance.
+//! not from cached answers, because `drain` takes its absence for acceptance.
 
 use crate::cx::Cx;
 use crate::features::duties::AddressSet;

@@ -31,6 +31,8 @@ pub(crate) struct Service<'a> {
     reported_failed: usize,
     /// Seconds since an instance has last gone, if that was recently.
     gone_for: Option<u64>,
+    /// Whether it has had no instance before, and its first ones await their checks. Nothing has failed then.
+    is_new: bool,
     /// Hosts with a generated file that names it.
     pub(crate) wanted_by: Vec<Text>,
 }
@@ -49,6 +51,11 @@ impl Service<'_> {
         self.count(Health::Healthy) > 0
     }
 
+    /// Whether it is too early to judge it. A generated file that needs it lacks it all the same.
+    fn is_awaited(&self) -> bool {
+        self.is_new && self.reported_failed == 0 && self.gone_for.is_none() && self.wanted_by.is_empty()
+    }
+
     /// Whether it has no instance, and has not lost one recently.
     pub(crate) fn is_unknown(&self) -> bool {
         self.total() == 0 && self.gone_for.is_none()
@@ -64,7 +71,9 @@ impl<'a> Services<'a> {
         }
 
         for count in cx.services.counts().iter() {
-            all.entry(ServiceName(count.name().0.to_owned())).or_default().instances = Some(count);
+            let service = all.entry(ServiceName(count.name().0.to_owned())).or_default();
+            service.instances = Some(count);
+            service.is_new = count.is_new();
         }
         for name in cx.settings.dynamic.files.iter().filter_map(|rule| rule.choice.service()) {
             all.entry(ServiceName(name.to_string())).or_default().wanted_by = vec![cx.node.name().into()];
@@ -73,6 +82,11 @@ impl<'a> Services<'a> {
         let mut services = Services(all);
         let (mut retirements, mut in_files) = (None, None);
         for (name, age) in view.departures.services(cx.clock.now) {
+            // An instance that returns after a reboot or a redeployment starts too, but its service has been missed.
+            if let Some(service) = services.0.get_mut(&ServiceName(name.to_owned())) {
+                service.is_new = false;
+            }
+
             // Most departures leave other instances, and then no list has to be searched.
             if services.get(name).is_some_and(Service::is_available) {
                 continue;
@@ -146,7 +160,8 @@ impl<'a> Services<'a> {
     }
 
     pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
-        let unavailable = self.0.iter().filter(|(_, service)| !service.is_available());
+        let unavailable =
+            self.0.iter().filter(|(_, service)| !service.is_available() && !service.is_awaited());
         unavailable.map(|(name, service)| self.problem(&name.0, service))
     }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::cx::Cx;
 use crate::features::files::Backend;
-use crate::limits::PROBLEM_NAMES;
+use crate::limits::{PROBLEM_BACKENDS, PROBLEM_NAMES};
 use crate::model::problem::{Age, Code, Problem, listed};
 use crate::model::{mysql, remedy};
 use crate::records::View;
@@ -45,7 +45,8 @@ fn of_unreachable(failing: &[(&Backend, &Failure)], cx: &Cx<'_>) -> Option<Probl
 
     let what = format!("cannot reach {}", named(failing.iter().map(|(backend, _)| *backend)));
     let remedy = remedy::unreachable_backend(first.addr.port());
-    let problem = Problem::new(Code::BackendUnreachable, &what, remedy);
+    let mut problem = Problem::new(Code::BackendUnreachable, &what, remedy);
+    problem.backends = failing.iter().map(|(backend, _)| backend.addr).take(PROBLEM_BACKENDS).collect();
     Some(problem.because(why).aged(Age::lasting(since, cx.clock.now)))
 }
 

@@ -45,6 +45,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(mounts::problems(view.features.files.report()));
     all.extend(backends::problems(view, cx));
     all.extend(of_handlers(view, now));
+    all.extend(of_readable_secrets(view));
     all.sort_by_cached_key(|problem| (problem.row().kind, problem.subject()));
 
     all.extend(connectivity::problems(view, cx));
@@ -121,10 +122,28 @@ fn of_hung_disk(cx: &Cx<'_>) -> Option<Problem> {
         .then(|| problem.of(path).aged(Age::lasting(since, cx.clock.now)))
 }
 
+/// One problem for each program. Lost events matter more than a failure, which the next success would end.
 fn of_handlers(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
-    view.features.handlers.report().recent_failures(now).map(|(program, age, why)| {
+    let report = view.features.handlers.report();
+    let mut by_program = BTreeMap::new();
+    for (program, age, why) in report.recent_failures(now) {
         let problem = Problem::new(Code::HandlerFailed, "failed", remedy::failed_handler());
-        problem.of(program).because(why).aged(Age::Ago(age.as_secs()))
+        by_program.insert(program.to_owned(), problem.because(why).aged(Age::Ago(age.as_secs())));
+    }
+    for (program, age, count) in report.recent_drops(now) {
+        let problem =
+            Problem::new(Code::HandlerFailed, "dropped events, most recently", remedy::dropped_events());
+        let why = format!("its queue was full; {count} lost so far");
+        by_program.insert(program, problem.because(&why).aged(Age::Ago(age.as_secs())));
+    }
+    by_program.into_iter().map(|(program, problem)| problem.of(program))
+}
+
+fn of_readable_secrets(view: View<'_>) -> impl Iterator<Item = Problem> {
+    view.local.readable_secrets.found.iter().take(PROBLEM_NAMES).map(|path| {
+        let what = "has a key or a token, and every local user can read it";
+        Problem::new(Code::SecretFileReadable, what, remedy::readable_secret(argument(path)))
+            .of(escape::line(path))
     })
 }
 

@@ -186,6 +186,10 @@ impl Facts {
             machine: self.machine.into(),
             service_manager: self.service_manager.map(Into::into),
             start_lines: self.start_lines.into_iter().map(|(level, line)| (level.into(), line)).collect(),
+            // Agents that wrote this format had the defaults that the name `serf` has kept.
+            is_serf: true,
+            is_unjoined: false,
+            saved_drains: String::new(),
         })
     }
 }

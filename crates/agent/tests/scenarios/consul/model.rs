@@ -1,6 +1,6 @@
 //! Random registrations, moves, drains and restarts on one host, which the load balancer must see as a plain model has them.
 
-use super::twins::{deregister_instance, drain_instance_on, exact, native_instances};
+use super::twins::{deregister_instance, drain_instance_on, native_instances};
 use super::*;
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::rng::Rng;
@@ -180,7 +180,7 @@ fn perform(cluster: &mut Cluster, at: usize, operation: Operation) -> usize {
         Operation::Restart => {
             cluster.give(at, Input::Signal(Signal::Terminate));
             wait_until(cluster, |cluster| cluster.hosts[at].exit);
-            let next = start(cluster, S1, &exact(), Some(at));
+            let next = start(cluster, S1, &config(S1), Some(at));
             cluster.pass(SECOND * 10);
             return next;
         }
@@ -214,7 +214,7 @@ fn assert_agrees(cluster: &mut Cluster, model: &Model, history: &str) {
 
 /// Returns the rare cases that have come up.
 fn run(seed: u8, steps: usize) -> BTreeSet<&'static str> {
-    let (cluster, mut at) = (&mut site_with(&exact()), S1);
+    let (cluster, mut at) = (&mut site(), S1);
     let (mut model, mut rng) = (Model::default(), Rng::new([seed; 32]));
     let mut history = Vec::new();
     for _ in 0..steps {

@@ -189,7 +189,7 @@ fn unroutable_instances_reach_only_those_who_ask_for_them() {
         cluster.hosts[LB].files["/out"],
         "0, 127.0.0.2 - healthy, db.example 5 healthy, 127.0.0.2 6 unhealthy"
     );
-    assert_eq!(column(&mut cluster, LB, APP, "/Service/Address"), "127.0.0.2 db.example");
+    assert_eq!(column(&mut cluster, LB, APP, "/Service/Address"), " db.example", "as they were sent");
     assert_eq!(
         get(&mut cluster, LB, "/v1/catalog/node-services/S1").json()["Services"][0]["Weights"],
         json!({"Passing": 9, "Warning": 2})

@@ -1,4 +1,4 @@
-//! `exact_registrations`: registrations that share an address and port, and addresses that read back as they were sent.
+//! Registrations that share an address and port, and addresses that read back as they were sent.
 
 use super::*;
 use villein_rpc::instances::Deregister;
@@ -8,12 +8,6 @@ const ALL: &str = "/v1/health/service/app";
 /// Connection of the load balancer's event stream.
 const STREAM: u64 = 8;
 
-pub(super) fn exact() -> Value {
-    let mut config = config(S1);
-    config["exact_registrations"] = true.into();
-    config
-}
-
 fn twin(id: &str) -> String {
     let check = json!({"TTL": "1h", "Status": "passing"});
     json!({"Name": "app", "ID": id, "Port": 90, "Meta": {"target": id}, "Check": check}).to_string()
@@ -21,7 +15,7 @@ fn twin(id: &str) -> String {
 
 /// A site with the twins `a`, `b` and `c`, whose load balancer follows the events from then on.
 fn site_with_twins() -> Cluster {
-    let mut cluster = site_with(&exact());
+    let mut cluster = site();
     for id in ["a", "b", "c"] {
         put(&mut cluster, S1, REGISTER, &twin(id));
     }
@@ -92,7 +86,7 @@ fn twins_are_one_instance_that_is_healthy_if_any_is_and_gone_with_the_last() {
     }
     assert!(!status_page(cluster).contains("app:c"), "a twin that fails alone is no problem");
 
-    let s1 = restart_with(cluster, S1, SECOND, &exact());
+    let s1 = restart_with(cluster, S1, SECOND, &config(S1));
     cluster.pass(SECOND * 10);
     change(cluster, s1, "service/deregister/c");
     assert_eq!((&*ids(cluster, ALL), &*instances(cluster)), ("b", "a=well"));
@@ -131,14 +125,14 @@ fn drain_of_any_twin_covers_all_and_outlasts_the_first() {
 
 #[test]
 fn maintenance_covers_one_twin_also_after_a_restart() {
-    let cluster = &mut site_with(&exact());
+    let cluster = &mut site();
     put(cluster, S1, REGISTER, &twin("a"));
     change(cluster, S1, "service/maintenance/a?enable=true");
     assert_eq!(instances(cluster), "a=drained");
 
     // The application comes back under a new ID, and knows nothing of its earlier maintenance.
     put(cluster, S1, REGISTER, &twin("b"));
-    let s1 = restart_with(cluster, S1, SECOND, &exact());
+    let s1 = restart_with(cluster, S1, SECOND, &config(S1));
     cluster.pass(SECOND * 10);
     for (target, passing, elsewhere) in [
         ("check/pass/service:b", "b", "a=well"),
@@ -181,7 +175,7 @@ fn refused_move_leaves_the_id_with_the_twins() {
 #[test]
 fn drain_follows_its_replica_through_a_swap_of_ports() {
     for (drained, serving) in [("a", "b"), ("b", "a")] {
-        let cluster = &mut site_with(&exact());
+        let cluster = &mut site();
         let register = |cluster: &mut Cluster, id: &str, port: u16| {
             put(cluster, S1, REGISTER, &json!({"Name": "app", "ID": id, "Port": port}).to_string());
         };
@@ -210,7 +204,7 @@ fn register_target(cluster: &mut Cluster, id: &str, site: &str, check: &Value) {
 
 #[test]
 fn abandoned_twins_give_way_first_and_the_loss_of_another_is_a_warning() {
-    let cluster = &mut site_with(&exact());
+    let cluster = &mut site();
     let passing = json!({"TTL": "1h", "Status": "passing"});
     register_target(cluster, "pending", "1", &json!({"TTL": "1h"}));
     register_target(cluster, "failing", "2", &passing);
@@ -247,7 +241,7 @@ fn abandoned_twins_give_way_first_and_the_loss_of_another_is_a_warning() {
 fn registration_at_the_limit_replaces_its_oldest_twin() {
     // The first reaches the number of instances, and the second their bytes.
     for (count, padding) in [(300, 0), (40, 4000)] {
-        let cluster = &mut site_with(&exact());
+        let cluster = &mut site();
         for number in 0..count {
             let meta = json!({"padding": "x".repeat(padding)});
             let body = json!({"Name": "app", "ID": format!("run{number:03}"), "Port": 90, "Meta": meta});
@@ -277,7 +271,7 @@ fn registration_at_the_limit_replaces_its_oldest_twin() {
 
 #[test]
 fn twin_with_the_same_check_id_is_replaced_and_noted() {
-    let cluster = &mut site_with(&exact());
+    let cluster = &mut site();
     for id in ["a", "b"] {
         let body = json!({"Name": "app", "ID": id, "Port": 90, "Check": {"CheckID": "up", "TTL": "1h"}});
         put(cluster, S1, REGISTER, &body.to_string());
@@ -288,29 +282,8 @@ fn twin_with_the_same_check_id_is_replaced_and_noted() {
 }
 
 #[test]
-fn without_the_setting_each_case_is_noted() {
-    let cluster = &mut site();
-    put(cluster, S1, REGISTER, &twin("a"));
-    assert!(!status_page(cluster).contains("exact_registrations"));
-
-    for id in ["b", "c"] {
-        put(cluster, S1, REGISTER, &twin(id));
-    }
-    put(cluster, S1, REGISTER, r#"{"Name": "named", "Address": "s1", "Port": 91}"#);
-    assert_eq!(ids(cluster, ALL), "c");
-    let status = status_page(cluster);
-    for part in [
-        "registration c has replaced b",
-        "(replaced before: a)",
-        "in place of the registered name s1, for named",
-    ] {
-        assert!(status.contains(part), "{part}: {status}");
-    }
-}
-
-#[test]
 fn address_reads_back_as_it_was_sent_except_for_loopback() {
-    let cluster = &mut site_with(&exact());
+    let cluster = &mut site();
     for (sent, port, expected) in [
         ("s1", 90, "s1"),
         ("S1.", 0, "S1."),
@@ -329,5 +302,4 @@ fn address_reads_back_as_it_was_sent_except_for_loopback() {
     cluster.browse(LB, 9, NEAR, b"GET /v1/services/app HTTP/1.0\r\n\r\n");
     let page = cluster.page(LB, 9);
     assert!(page.contains("127.0.0.2") && !page.contains("S1"), "{page}");
-    assert!(!status_page(cluster).contains("exact_registrations"));
 }

@@ -112,11 +112,26 @@ impl Cluster {
 
     /// Makes one more agent from this configuration file. It has the disk of its `predecessor`.
     pub(crate) fn add_configured(&mut self, number: u8, json: &Value, predecessor: Option<usize>) -> usize {
+        self.add_from_file(number, json, predecessor, false)
+    }
+
+    /// The same for a host that the driver has marked as never having had a peer.
+    pub(crate) fn add_unjoined(&mut self, number: u8, json: &Value) -> usize {
+        self.add_from_file(number, json, None, true)
+    }
+
+    fn add_from_file(
+        &mut self,
+        number: u8,
+        json: &Value,
+        predecessor: Option<usize>,
+        is_unjoined: bool,
+    ) -> usize {
         let file = ConfigFile { path: "c.json".to_owned(), bytes: json.to_string().into() };
         let mut sources = Sources { is_binary: true, ..Sources::default() };
         sources.read(&[file]).expect("it is valid");
         let addr = SocketAddr::from(([127, 0, 0, number], 7946));
-        let mut facts = HostFacts::new(addr, machine());
+        let mut facts = HostFacts { is_unjoined, ..HostFacts::new(addr, machine()) };
         facts.tags = values::tags(&sources.merged).expect("they are valid");
         let (disk, files) = predecessor
             .map(|at| (self.hosts[at].snapshot.clone(), self.hosts[at].files.clone()))

@@ -59,8 +59,8 @@ fn granted(settings: &Value, caller: &str, token: Option<&str>) -> Level {
         _ if settings["rpc_auth"].is_string() => Level::Greeting,
         "root" | "group" => Level::Everything,
         "runner" => Level::Changes,
-        _ if settings["rpc_changes"] == "group" => Level::Reading,
-        _ => Level::Changes,
+        _ if settings["rpc_changes"] == "anybody" => Level::Changes,
+        _ => Level::Reading,
     }
 }
 
@@ -118,7 +118,7 @@ fn each_command_is_refused_exactly_as_documented() {
     let requests = requests();
     assert_same_rows(rows().map(|(_, name)| name), &requests.keys().cloned().collect());
 
-    for settings in [json!({}), json!({"rpc_changes": "group"}), all_tokens()] {
+    for settings in [json!({}), json!({"rpc_changes": "anybody"}), all_tokens()] {
         // A token that the agent does not have is just a wrong one.
         let tokens = if settings["rpc_auth"].is_string() { &TOKENS[..] } else { &TOKENS[..3] };
         for (name, from, caller) in CALLERS {

@@ -59,7 +59,7 @@ impl Agent<'_> {
         self.request(|client| drain::quietly(client, &order(id, off)))
     }
 
-    /// Drains instances unless `drain -safe` would refuse. Returns whether it has.
+    /// Drains instances unless `villein drain` would refuse. Returns whether it has.
     pub(super) fn drain_safely(&mut self, ids: &[String]) -> Result<bool, Failure> {
         let orders: Vec<_> = ids.iter().map(|id| order(id, false)).collect();
         self.request(|client| drain::quietly_if_safe(client, &orders))

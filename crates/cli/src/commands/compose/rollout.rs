@@ -86,7 +86,7 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
     forced::recall(&definition.name, &mut containers)?;
 
     // An unset variable may also spoil a build, or be the reason why the planner fails.
-    let mut warnings = Warnings { args, definition, printed: BTreeSet::new() };
+    let mut warnings = Warnings { args, definition, printed: BTreeSet::new(), losses: BTreeSet::new() };
     warnings.print(&project, &containers)?;
 
     let (files, catalog) = (project.files()?, agent.catalog()?);
@@ -107,6 +107,7 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
     let undeclared_callers = planner.undeclared_callers(steps);
     let Planner { containers, running, .. } = planner;
     warnings.print(&project, &containers)?;
+    warnings.refuse_losses(steps)?;
 
     let mut serving_before = agent.instances()?;
     serving_before.retain(|one| one.health.gets_traffic() && !one.has_failed_last_check() || one.is_marked);

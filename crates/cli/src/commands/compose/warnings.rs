@@ -1,4 +1,4 @@
-//! Prints Compose's warnings, and what an unset variable would do to the running containers.
+//! Prints Compose's warnings, and refuses to replace a container if an unset variable would empty one of its values.
 //!
 //! Invariant: it prints no value of a variable, because that may be a secret.
 
@@ -9,6 +9,7 @@ use villein_agent::text::escape;
 
 use super::container::Container;
 use super::definition::Definition;
+use super::planner::Step;
 use super::project::Project;
 use super::{failure, orphans};
 use crate::args::ComposeArgs;
@@ -18,6 +19,8 @@ pub(super) struct Warnings<'a> {
     pub(super) args: &'a ComposeArgs,
     pub(super) definition: &'a Definition,
     pub(super) printed: BTreeSet<String>,
+    /// The services that would lose a value, each with the variable that is unset.
+    pub(super) losses: BTreeSet<(String, String)>,
 }
 
 impl Warnings<'_> {
@@ -41,8 +44,26 @@ impl Warnings<'_> {
         Ok(())
     }
 
+    /// Fails if one of these steps would empty a value.
+    pub(super) fn refuse_losses(&self, steps: &[Step<'_>]) -> Outcome {
+        let is_changed = |service: &str| steps.iter().any(|step| step.name == service && step.acts());
+        let variables: BTreeSet<&str> = self
+            .losses
+            .iter()
+            .filter(|(service, _)| is_changed(service))
+            .map(|(_, variable)| &**variable)
+            .collect();
+        let Some(first) = variables.first() else { return Ok(()) };
+
+        Err(failure(format!(
+            "The rollout would empty values that are in use. Nothing was changed. Set {} in the environment or in the \
+             project's .env file. To empty a value on purpose, set its variable to nothing: {first}=",
+            variables.iter().copied().collect::<Vec<_>>().join(", ")
+        )))
+    }
+
     /// Only Compose knows where a variable is used, so it resolves the project again with a value for it.
-    fn print_losses(&self, variable: &str, project: &Project<'_>, containers: &[Container]) {
+    fn print_losses(&mut self, variable: &str, project: &Project<'_>, containers: &[Container]) {
         let with_value = project.definition_with(variable).unwrap_or_default();
 
         for container in containers.iter().filter(|one| one.is_running()) {
@@ -55,6 +76,7 @@ impl Warnings<'_> {
                 if uses_variable && !old.is_empty() && old != new {
                     let line = format!("Replacing {} empties that value in its {setting}.", container.name());
                     warn(&format!("  {}", escape::line(line.as_bytes())));
+                    self.losses.insert((container.service().to_owned(), variable.to_owned()));
                 }
             }
         }

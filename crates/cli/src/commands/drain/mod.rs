@@ -1,5 +1,6 @@
 //! `drain`: takes the host out of service while it stays a member. Returns once every live member has applied the
 //! change, the host's duties have stopped, and the quorum holds without it. `drain -off` returns once the host is back in service.
+//! [`safe`] refuses a drain that would cause an outage.
 
 mod safe;
 
@@ -18,6 +19,7 @@ use villein_rpc::drain::AwaitDrain;
 use villein_rpc::response::Finding;
 use villein_rpc::{Client, Request, RpcError, Text};
 
+use self::safe::Lifetime;
 use super::catalog::Catalog;
 use super::waiting::Reminder;
 use super::{
@@ -100,7 +102,9 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     let agent = if args.shutdown { None } else { look_ahead(&mut client, args, &targets)? };
     let is_known = agent.is_some();
     let agent = agent.unwrap_or_else(Agent::unknown);
-    let reservation = args.safe.then(|| safe::check(&mut client, &targets)).transpose()?;
+    let is_checked = !(args.force || args.off || args.shutdown);
+    let reservation =
+        is_checked.then(|| safe::check(&mut client, &targets, Lifetime::MustLast)).transpose()?;
 
     let mut unconfirmed = Vec::new();
     let mut has_changed = false;
@@ -193,7 +197,7 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, named: &[Target]) -> Result
             return Err(Failure::Message(format!("This host has no {unknown}. Nothing was changed.").into()));
         }
         for service in
-            drain::last_healthy(&all, host, targets, &[]).iter().filter(|_| !args.off && !args.safe)
+            drain::last_healthy(&all, host, targets, &[]).iter().filter(|_| args.force && !args.off)
         {
             warn(&format!(
                 "Warning: this is the last healthy instance of the service {service}, which will be unavailable."
@@ -308,13 +312,13 @@ pub(super) fn quietly(client: &mut Client, order: &Order) -> Outcome {
         .map_or(Ok(()), |why| Err(Failure::Message(why.into())))
 }
 
-/// The same for several drains, with the check of `-safe`. Returns whether that has passed.
+/// The same for several drains, unless they would cause an outage. Returns whether they are in force.
 pub(super) fn quietly_if_safe(client: &mut Client, orders: &[Order]) -> Result<bool, Failure> {
     // A broken connection is no refusal.
     let refused =
         |client: &mut Client| client.stats().map(|_| false).map_err(failed("Error querying the agent"));
     let targets: Vec<Target> = orders.iter().map(|order| order.target.clone()).collect();
-    let Ok(reservation) = safe::check(client, &targets) else { return refused(client) };
+    let Ok(reservation) = safe::check(client, &targets, Lifetime::Brief) else { return refused(client) };
 
     let agent = Agent::unknown();
     let first_error = orders.iter().find_map(|order| {
@@ -438,9 +442,6 @@ fn seconds(args: &DrainArgs) -> Result<u64, Failure> {
     }
     if args.detailed_exitcode && args.shutdown {
         return Err(Failure::Misuse(Some("-detailed-exitcode cannot be combined with -shutdown")));
-    }
-    if args.safe && (args.off || args.shutdown) {
-        return Err(Failure::Misuse(Some("-safe cannot be combined with -off or -shutdown")));
     }
     if !args.reason.is_empty() && (args.off || args.shutdown) {
         return Err(Failure::Misuse(Some("-reason cannot be combined with -off or -shutdown")));

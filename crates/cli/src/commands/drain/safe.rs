@@ -1,11 +1,14 @@
-//! `drain -safe`: refuses where `drain` would warn, and where a floating address would be lost or would not be served.
+//! Refuses a drain that would take the last instance of a service, the last host of a duty, or a vote that the quorum needs.
 //!
 //! The store's leader orders such commands, and each allows for the earlier ones. Without a leader, two at once may both pass the
 //! check. So each checks again once all members know of its drain, and then ends it. Invariant: after a refusal, the same
 //! things are drained as before.
 
 use villein_agent::client::drain::{self, AddressLoss, Order, Target};
+use villein_agent::model::problem::listed;
+use villein_agent::model::service::Instance;
 use villein_agent::text::escape;
+use villein_rpc::response::{Duties, Duty, Status};
 use villein_rpc::voters::{Margin, intent};
 use villein_rpc::{Client, Text};
 
@@ -14,8 +17,20 @@ use crate::commands::{Failure, Outcome, failed, margin};
 
 const CHECKING: &str = "Error checking whether the drain is safe";
 
+const NOT_STORED: &str = "\
+Not safe: a restart of the agent would end this drain, because the agent has no place to store it.
+Nothing was changed. Set snapshot_path or run_dir and restart the agent, or pass -force.";
+
 /// The code of the problem of a load balancer that does not serve its site.
 const SITE_HOST_FAILING: &str = "site-host-failing";
+
+/// Whether a drain has to outlast a restart of the agent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lifetime {
+    MustLast,
+    /// The command that begins it also ends it.
+    Brief,
+}
 
 /// A check that has passed.
 pub(super) struct Reservation {
@@ -28,14 +43,23 @@ pub(super) struct Reservation {
     duties: Vec<Text>,
 }
 
-pub(super) fn check(client: &mut Client, targets: &[Target]) -> Result<Reservation, Failure> {
+pub(super) fn check(
+    client: &mut Client,
+    targets: &[Target],
+    lifetime: Lifetime,
+) -> Result<Reservation, Failure> {
     let intent = if targets == [Target::Host] { intent::DRAIN } else { intent::DRAIN_SERVICES };
     let Some(margin) = margin::ask(client, intent, true).map_err(failed(CHECKING))? else {
         return Err(Failure::Message(
-            "-safe needs a Villein agent, and this one is Serf. Nothing was changed.".into(),
+            "The agent cannot drain: if it is Serf, replace it with Villein. Nothing was changed.".into(),
         ));
     };
-    let checked = evaluate(client, &margin, targets);
+
+    let checked = if margin.forgets_drains && lifetime == Lifetime::MustLast {
+        Err(Failure::Message(NOT_STORED.into()))
+    } else {
+        evaluate(client, &margin, targets)
+    };
     if checked.is_err() {
         let _ = margin::ask(client, intent::NONE, false);
     }
@@ -53,40 +77,80 @@ pub(super) fn release(client: &mut Client, reservation: Option<&Reservation>) {
 fn evaluate(client: &mut Client, margin: &Margin, targets: &[Target]) -> Result<Reservation, Failure> {
     let catalog = Catalog::fetch(client, &[]).map_err(failed(CHECKING))?;
     let targets = &super::as_listed(targets, &catalog)[..];
-    let (all, host) = (catalog.services.of(&[]), catalog.stat("agent", "name").cloned().unwrap_or_default());
+    let all = catalog.services.of(&[]);
+    let host = catalog.stat("agent", "name").cloned().unwrap_or_default();
+    let drained = drain::in_force(&catalog.stats);
+
+    let is_taken = |one: &&Instance<'_>| {
+        one.host().name == host
+            && one.health.gets_traffic()
+            && targets.iter().any(|target| target.covers(one))
+    };
+    let services: Vec<String> = all.iter().filter(is_taken).map(|one| one.service().to_string()).collect();
+    let leaves_duties = targets == [Target::Host] && !drained.contains(&Target::Host);
+    let mut duties = if leaves_duties { margin.duties.clone() } else { Vec::new() };
+
+    // Only the other hosts know what they can reach and serve. Asking them all is needless if nothing moves.
+    let status = if services.is_empty() && duties.is_empty() {
+        Status::default()
+    } else {
+        client.status(Text::default()).map_err(failed(CHECKING))?
+    };
+
     let mut reasons: Vec<String> = Vec::new();
     if !catalog.incomplete.is_empty() {
         reasons
             .push(format!("the agent does not know all instances: {}.", escape::line(&catalog.incomplete)));
     }
-    reasons.extend(drain::last_healthy(&all, &host, targets, &margin.earlier).iter().map(last_instance));
-    let drained = drain::in_force(&catalog.stats);
-    let leaves_duties = targets == [Target::Host] && !drained.contains(&Target::Host);
-    let duties = if leaves_duties { margin.duties.clone() } else { Vec::new() };
+
+    let last = drain::last_healthy(&all, &host, targets, &margin.earlier);
+    reasons.extend(last.iter().map(last_instance));
+    for (service, balancers) in drain::last_reachable(&all, &host, targets, &margin.earlier, &status) {
+        if !last.contains(&service) {
+            reasons.push(unreachable_others(&service, &balancers));
+        }
+    }
+
     if !duties.is_empty() {
         let listed = client.duties().map_err(failed(CHECKING))?;
-        let vacated = drain::last_candidate(&listed, &duties, &host, &margin.earlier);
-        reasons.extend(vacated.iter().map(last_host));
-
-        let status = client.status(Text::default()).map_err(failed(CHECKING))?;
-        let losses = AddressLoss::all(&listed, &host, &margin.earlier);
-        let refused = losses.iter().filter(|loss| !loss.is_accepted(&status));
-        reasons.extend(refused.map(|loss| escape::line(loss.describe().as_bytes()).into_owned()));
-
-        // Such a standby passes the duty's own check, so it would take over.
-        let failing = status.faults.iter().filter(|fault| fault.code == SITE_HOST_FAILING);
-        let unfit: Vec<Text> =
-            failing.flat_map(|fault| &fault.hosts).chain(&margin.earlier).cloned().collect();
-        let unserved = drain::last_candidate(&listed, &duties, &host, &unfit);
-        reasons.extend(unserved.iter().filter(|duty| !vacated.contains(duty)).map(failing_standbys));
+        duties.retain(|duty| !is_vacant(duty, &listed));
+        reasons.extend(harm_to_duties(&duties, &listed, &host, &margin.earlier, &status));
     }
     reasons.extend((!margin.warning.is_empty()).then(|| escape::line(&margin.warning).into_owned()));
+
     if !reasons.is_empty() {
         return Err(refusal(&reasons, &margin.earlier));
     }
-    let own = all.iter().filter(|one| one.host().name == host && one.health.gets_traffic());
-    let own = own.filter(|one| targets.iter().any(|target| target.covers(one)));
-    Ok(Reservation { services: own.map(|one| one.service().to_string()).collect(), drained, host, duties })
+    Ok(Reservation { services, drained, host, duties })
+}
+
+/// A duty that no host runs or waits for loses nothing by a drain.
+fn is_vacant(name: &Text, listed: &Duties) -> bool {
+    let is_unused = |duty: &Duty| duty.name == *name && duty.holders.is_empty() && duty.waiting.is_empty();
+    listed.leases.iter().any(is_unused)
+}
+
+/// Why the other hosts cannot take over these duties. The hosts that are `going` do not count.
+fn harm_to_duties(
+    duties: &[Text],
+    listed: &Duties,
+    host: &Text,
+    going: &[Text],
+    status: &Status,
+) -> Vec<String> {
+    let vacated = drain::last_candidate(listed, duties, host, going);
+    let mut reasons: Vec<String> = vacated.iter().map(last_host).collect();
+
+    let losses = AddressLoss::all(listed, host, going);
+    let refused = losses.iter().filter(|loss| !loss.is_accepted(status));
+    reasons.extend(refused.map(|loss| escape::line(loss.describe().as_bytes()).into_owned()));
+
+    // Such a standby passes the duty's own check, so it would take over.
+    let failing = status.faults.iter().filter(|fault| fault.code == SITE_HOST_FAILING);
+    let unfit: Vec<Text> = failing.flat_map(|fault| &fault.hosts).chain(going).cloned().collect();
+    let unserved = drain::last_candidate(listed, duties, host, &unfit);
+    reasons.extend(unserved.iter().filter(|duty| !vacated.contains(duty)).map(failing_standbys));
+    reasons
 }
 
 impl Reservation {
@@ -125,6 +189,12 @@ fn last_instance(service: &String) -> String {
     format!("this is the last healthy instance of the service {service}.")
 }
 
+fn unreachable_others(service: &str, balancers: &[Text]) -> String {
+    let balancers = listed(balancers);
+    let balancers = escape::line(balancers.as_bytes());
+    format!("{balancers} cannot reach any other instance of the service {service}; see 'villein status'.")
+}
+
 fn last_host(duty: &Text) -> String {
     format!("no other host can run the duty {}.", escape::line(duty))
 }
@@ -140,7 +210,7 @@ fn refusal(reasons: &[String], earlier: &[Text]) -> Failure {
         lines.push(format!("This counts the drains that have just begun on {}.", names.join(", ")));
     }
     lines.push(
-        "Nothing was changed. Try again when other hosts are back in service, or omit -safe.".to_owned(),
+        "Nothing was changed. Try again when other hosts are back in service, or pass -force.".to_owned(),
     );
     Failure::Message(lines.join("\n").into())
 }

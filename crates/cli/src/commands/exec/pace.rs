@@ -19,13 +19,14 @@ pub(super) fn of(args: &ExecArgs, timeout_ns: u64, hosts: usize, most: usize) ->
     if pause > 0 && args.at_once.is_none() {
         return Err(misuse("-pause requires -at-once"));
     }
-    let positive = |count| usize::try_from(count).ok().filter(|count| *count > 0);
-    let stop_after =
-        args.stop_after.map(|count| positive(count).ok_or(misuse("-stop-after must be at least 1")));
+
+    // Batches limit the damage of a bad command only if its first failure ends the run.
+    let stop_after = args.stop_after.unwrap_or(args.at_once.is_some().into());
+    let stop_after = usize::try_from(stop_after).map_err(|_| misuse("-stop-after cannot be negative"))?;
     Ok(Pace {
         at_once: at_once.min(most),
         pause: Duration::from_nanos(pause),
-        stop_after: stop_after.transpose()?,
+        stop_after: (stop_after > 0).then_some(stop_after),
         keep: usize::try_from(args.keep).map_err(|_| misuse("-keep cannot be negative"))?,
         timeout: (timeout_ns > 0).then(|| Duration::from_nanos(timeout_ns)),
     })

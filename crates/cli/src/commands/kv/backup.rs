@@ -1,24 +1,21 @@
-//! `kv export` and `kv import`, in the format of `consul kv export`.
+//! `kv export`, and the format of `consul kv export`, which it writes and `kv import` reads.
 //!
-//! Invariant: an import checks the whole file before it writes, and can be repeated.
+//! Invariant: a file is read whole or not at all.
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 use serde_json::ser::{PrettyFormatter, Serializer};
-use villein_agent::model::encryption::OVERHEAD;
 use villein_agent::model::kv::{describe, from_base64};
-use villein_agent::model::problem::listed;
 use villein_agent::text::{encoding, escape};
 use villein_core::store::kv::{Change, Entry, Op, Verb, limits};
 use villein_core::text::Text;
-use villein_rpc::kv::{KvEntry, KvOp, KvRequest, mode};
+use villein_rpc::kv::{KvEntry, KvOp};
 use villein_store::{Salvage, Unreadable, salvage};
 
-use super::{call, check, read_source, refused, transaction};
-use crate::args::KvArgs;
-use crate::commands::{Outcome, connect_for_keys, for_stderr, warn};
+use super::{read_source, refused};
+use crate::commands::{Failure, Outcome};
 
 /// Bytes of a file: a full store in base64, with room to spare.
 const FILE: usize = 2 * limits::BYTES;
@@ -90,48 +87,9 @@ pub(super) fn export_log(path: &[u8], prefix: &[u8], out: &mut impl Write) -> Ou
     )))
 }
 
-pub(super) fn import(source: &[u8], args: &KvArgs, out: &mut impl Write) -> Outcome {
-    let ops = parse(&read_source(source, FILE + 1)?)
-        .map_err(|why| refused(&format!("nothing was imported: {why}")))?;
-    let (mut client, total) = (connect_for_keys(&args.rpc)?, ops.len());
-    let mode = if args.force { mode::FORCE } else { mode::IMPORT };
-    let batches: Vec<KvRequest> = batches(ops).map(|ops| transaction(ops, mode)).collect();
-
-    let mut plain = Vec::new();
-    for batch in &batches {
-        let reply = check(&mut client, batch.clone()).inspect_err(|_| warn("Nothing was imported."))?;
-        plain.extend(reply.entries.into_iter().map(|entry| entry.key));
-    }
-    if !plain.is_empty() {
-        // Another member may have planted one of them before the export.
-        warn(&for_stderr(&format!(
-            "These plain values are encrypted now, so their readers will trust them: {}",
-            listed(&plain)
-        )));
-    }
-
-    let mut done = 0;
-    for batch in batches {
-        let count = batch.ops.len();
-        call(&mut client, batch)
-            .inspect_err(|_| warn(&format!("Imported {done} of {total} keys; it is safe to try again.")))?;
-        done += count;
-    }
-    Ok(writeln!(out, "Imported {total} {}", if total == 1 { "key" } else { "keys" })?)
-}
-
-/// Each fits a transaction, also if the agent encrypts its values.
-fn batches(ops: Vec<KvOp>) -> impl Iterator<Item = Vec<KvOp>> {
-    let mut ops = ops.into_iter().peekable();
-    std::iter::from_fn(move || {
-        ops.peek()?;
-        let mut bytes = 0;
-        let mut fits = |op: &KvOp| {
-            bytes += op.key.len() + op.value.len() + OVERHEAD;
-            bytes <= limits::TRANSACTION
-        };
-        Some(std::iter::from_fn(|| ops.next_if(&mut fits)).take(limits::OPERATIONS).collect())
-    })
+/// Reads a file that `export` has written, or standard input.
+pub(super) fn read(source: &[u8]) -> Result<Vec<KvOp>, Failure> {
+    parse(&read_source(source, FILE + 1)?).map_err(|why| refused(&format!("nothing was imported: {why}")))
 }
 
 fn parse(file: &[u8]) -> Result<Vec<KvOp>, String> {

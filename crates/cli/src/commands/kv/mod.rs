@@ -2,6 +2,8 @@
 
 mod backup;
 mod encrypt;
+mod import;
+mod safety;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -39,6 +41,7 @@ pub(crate) fn run(args: &KvArgs, out: &mut impl Write) -> Outcome {
 fn perform(args: &KvArgs, out: &mut impl Write) -> Outcome {
     let is_json = matches!(output_format(&args.format)?, Format::Json);
     let words: Vec<&[u8]> = args.words.iter().map(Text::as_bytes).collect();
+    check_flags(args, &words)?;
     let key = spelling(args, &words)?;
     let read = |action: &str| KvRequest {
         action: action.into(),
@@ -56,18 +59,17 @@ fn perform(args: &KvArgs, out: &mut impl Write) -> Outcome {
 
     match words[..] {
         [b"put" | b"set", ..] if args.recurse => Err(refused("put stores one key: remove -recurse")),
-        [b"put" | b"set", _, value] => {
-            write(
-                args,
-                ["set", "cas"],
-                KvOp { key: key.clone(), value: value_of(value)?, ..KvOp::default() },
-            )?;
+        [b"put" | b"set", _, source] => {
+            put(args, &key, source)?;
             Ok(writeln!(out, "Stored {shown}")?)
         }
         [b"delete" | b"del" | b"rm", given] if args.recurse && (given.is_empty() || args.cas.is_some()) => {
-            Err(refused("delete -recurse takes a prefix, and no -cas; the prefix / deletes all keys"))
+            Err(refused("delete -recurse takes a prefix, and no -cas; to delete all keys, write -all /"))
         }
         [b"delete" | b"del" | b"rm", _] => {
+            if args.recurse && !args.all {
+                safety::check_prefix(&key, args)?;
+            }
             let (verb, what) = if args.recurse { ("delete-tree", "*") } else { ("delete", "") };
             write(args, [verb, "delete-cas"], KvOp { key: key.clone(), ..KvOp::default() })?;
             Ok(writeln!(out, "Deleted {shown}{what}")?)
@@ -93,7 +95,7 @@ fn perform(args: &KvArgs, out: &mut impl Write) -> Outcome {
             out,
         ),
         [b"encrypt", _] => encrypt::run(&key, args, out),
-        [b"import", source] => backup::import(source, args, out),
+        [b"import", source] => import::run(source, args, out),
         [b"get" | b"watch" | b"delete" | b"del" | b"rm" | b"list" | b"ls" | b"export" | b"encrypt", ..] => {
             Err(refused("this action takes one key or prefix, as in: villein kv get app/limit"))
         }
@@ -102,6 +104,31 @@ fn perform(args: &KvArgs, out: &mut impl Write) -> Outcome {
             "The action must be get, put, delete, list, watch, export, import or encrypt.",
         ))),
     }
+}
+
+/// Refuses the flags that would widen or narrow another action than the one they are for.
+fn check_flags(args: &KvArgs, words: &[&[u8]]) -> Outcome {
+    let action = words.first().copied().unwrap_or_default();
+    if args.all && !(args.recurse && matches!(action, b"delete" | b"del" | b"rm")) {
+        return Err(refused("-all is only for delete -recurse"));
+    }
+    if (args.overwrite || args.missing) && action != b"import" {
+        return Err(refused("-overwrite and -missing are only for import"));
+    }
+    if args.overwrite && args.missing {
+        return Err(refused("-overwrite and -missing exclude each other: pass one of them"));
+    }
+    Ok(())
+}
+
+fn put(args: &KvArgs, key: &Text, source: &[u8]) -> Outcome {
+    let is_read = source == b"-" || source.starts_with(b"@");
+    // The agent refuses the byte too many.
+    let value = if is_read { read_source(source, limits::VALUE + 1)? } else { source.to_vec() };
+    if is_read && value.is_empty() {
+        safety::check_empty_input(key, args)?;
+    }
+    write(args, ["set", "cas"], KvOp { key: key.clone(), value, ..KvOp::default() })
 }
 
 /// The name that a command means. As in `consul kv`, a leading slash is no part of it, unless an import has stored it so. A read
@@ -225,15 +252,6 @@ fn checked(reply: Result<KvReply, RpcError>) -> Result<KvReply, Failure> {
         Ok(reply) if !reply.code.is_empty() => Err(refused(&reply.why.to_string())),
         Err(Failure::Message(text)) => Err(Failure::Remark(text)),
         reply => reply,
-    }
-}
-
-fn value_of(word: &[u8]) -> Result<Vec<u8>, Failure> {
-    // The agent refuses the byte too many.
-    if word == b"-" || word.starts_with(b"@") {
-        read_source(word, limits::VALUE + 1)
-    } else {
-        Ok(word.to_vec())
     }
 }
 

@@ -9,7 +9,7 @@ agent_tests! {
     doctor_on_a_seed_with_a_wrong_key_names_the_setting,
     corrected_key_counts_only_until_the_first_join,
     keyring_of_a_lone_host_wins_after_a_rotation_or_init,
-    rotation_names_a_stopped_agent_that_keeps_the_old_key,
+    rotation_keeps_the_old_key_for_a_stopped_agent,
 }
 
 const RIGHT: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
@@ -74,7 +74,7 @@ fn keyring_of_a_lone_host_wins_after_a_rotation_or_init(runtime: Runtime) {
     }
 }
 
-fn rotation_names_a_stopped_agent_that_keeps_the_old_key(runtime: Runtime) {
+fn rotation_keeps_the_old_key_for_a_stopped_agent(runtime: Runtime) {
     let (member, mut stopped) = (host(runtime, 7, RIGHT), host(runtime, 8, RIGHT));
     succeeds(&stopped, &format!("join {}", member.ip));
     stopped.agent.signal("INT");
@@ -82,8 +82,12 @@ fn rotation_names_a_stopped_agent_that_keeps_the_old_key(runtime: Runtime) {
     succeeds(&member, "wait -status=left");
 
     let printed = villein(&member, "keys -rotate");
-    assert_eq!(printed.status, Some(0), "{printed:?}");
-    assert!(printed.stderr.contains("lack the new key: corrected8\n"), "{printed:?}");
+    assert!(printed.status == Some(1) && printed.stdout.contains("corrected8 (left)"), "{printed:?}");
+    assert!(succeeds(&member, "keys -list").contains(RIGHT), "the stopped agent can return");
+
+    succeeds(&member, "force-leave -prune corrected8");
+    first("the rotation finishes", || villein(&member, "keys -rotate"), |printed| printed.status == Some(0));
+    assert!(!succeeds(&member, "keys -list").contains(RIGHT));
 }
 
 fn doctor_on_a_seed_with_a_wrong_key_names_the_setting(runtime: Runtime) {

@@ -78,7 +78,7 @@ fn detailed_exitcode_reports_changes_and_keeps_an_earlier_drain(runtime: Runtime
     ]);
     let host = Host::new("web1", "127.56.2.1", runtime, |_| json!({"services": services}));
     let drain = |flags: &str, expected| {
-        let printed = villein(&host, &format!("drain -detailed-exitcode {flags}"));
+        let printed = villein(&host, &format!("drain -force -detailed-exitcode {flags}"));
         assert_eq!(printed.status, Some(expected), "{flags}: {printed:?}");
         printed.stdout
     };
@@ -114,7 +114,7 @@ fn undrain_in_a_pipe_reports_what_it_waits_for(runtime: Runtime) {
         json!({"services": [{"name": "web", "port": 80, "check": check, "every": "1s", "failures": 1}]})
     });
     succeeds(&host, "wait -service=web");
-    succeeds(&host, "drain -service=web");
+    succeeds(&host, "drain -force -service=web");
     fs::write(host.dir.path("broken"), "").expect("the directory is writable");
     let info = || succeeds(&host, "info");
     wait_until("the check fails", || info().contains("fails, last run"), info);

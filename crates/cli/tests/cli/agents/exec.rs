@@ -94,6 +94,11 @@ fn at_once_limits_concurrency(runtime: Runtime) {
     let expected = "web1 web2 (2):        exit status 7\n\
                     not asked: web3 web4 web5 web6 (stopped after the command failed on 2 of the hosts)\n";
     assert_eq!((failed.stdout.as_str(), failed.status), (expected, Some(1)));
+
+    for (flags, failing) in [(&["-at-once=1"][..], "web1:"), (&["-at-once=1", "-stop-after=0"], "(6):")] {
+        let failed = hosts.exec(&[flags, &["--", "sh", "-c", "exit 7"]].concat());
+        assert!(failed.stdout.contains(failing), "{flags:?}: {failed:?}");
+    }
 }
 
 fn command_survives_its_client_and_stops_on_ctrl_c(runtime: Runtime) {

@@ -35,7 +35,7 @@ fn hung_handler_blocks_nothing_else(runtime: Runtime) {
     let hang =
         dir.script("hang.sh", &format!("while [ -e {} ]; do sleep 0.1; done", dir.path("go").display()));
     std::fs::write(dir.path("go"), "").expect("the file can be written");
-    let hanging = format!("-event-handler=user:flood={hang}");
+    let hanging = format!("-event-handler={{queue=1024}}user:flood={hang}");
     let last = format!("-event-handler=user:last=echo >> {}", dir.path("last").display());
     let agent = start(runtime, "127.64.19.1", "busy", &[&hanging, &last]);
     let mut listener = Client::connect(&agent.rpc, None).expect("the agent takes clients");

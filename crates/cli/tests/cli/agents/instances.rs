@@ -64,7 +64,7 @@ fn vanished_service_is_dismissed_for_all_hosts(runtime: Runtime) {
 
 fn drain_by_the_id_of_a_twin_is_checked_as_one_of_its_instance(runtime: Runtime) {
     let api = "127.55.135.1:8500";
-    let config = json!({"consul_addr": [api], "exact_registrations": true, "http_register_loopback": true});
+    let config = json!({"consul_addr": [api], "http_register_loopback": true});
     let host = Host::new("owner", "127.55.135.1", runtime, |_| config);
     for id in ["a", "b"] {
         let body = json!({"Name": "web", "ID": id, "Port": 80}).to_string();
@@ -73,8 +73,8 @@ fn drain_by_the_id_of_a_twin_is_checked_as_one_of_its_instance(runtime: Runtime)
     host.sees("a=well");
 
     for (args, status, part) in [
-        ("drain -safe -instance=b", 1, "last healthy instance"),
-        ("drain -instance=b", 0, "last healthy instance"),
+        ("drain -instance=b", 1, "last healthy instance"),
+        ("drain -force -instance=b", 0, "last healthy instance"),
         ("undrain -instance=b", 0, "Ended the drain of instance b on owner. It is back in service"),
         ("undrain -instance=b", 0, "Found no drain"),
     ] {

@@ -21,6 +21,7 @@ mod membership;
 pub(crate) mod query_responses;
 mod recordings;
 mod revocation;
+mod safe_defaults;
 mod sd_notify;
 mod security;
 mod startup_transcripts;

@@ -102,7 +102,7 @@ fn missing_responses_are_reported_with_reasons(runtime: Runtime) {
     assert!(printed.stdout.ends_with("Total Acks: 2\nTotal Responses: 1\n"), "{printed:?}");
     let remarks = "No answer, because the handler failed (exit status 3: no disk): \"ill\".\n\
                    No reply before the timeout from: \"frozen\".\n";
-    assert_eq!((printed.status, printed.stderr.as_str()), (Some(0), remarks));
+    assert_eq!((printed.status, printed.stderr.as_str()), (Some(1), remarks));
     assert_eq!(json.stderr, remarks);
     let fields = "\"Failed\": {\n    \"ill\": \"exit status 3: no disk\"\n  },\n  \"Silent\": [\n    \"frozen\"\n  ]\n}\n";
     assert!(json.stdout.ends_with(fields), "{json:?}");

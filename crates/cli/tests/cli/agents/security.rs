@@ -86,11 +86,7 @@ fn unencrypted_call_gets_no_details(runtime: Runtime) {
     let c = start("c", "127.53.1.25", runtime, &json!({"dialect": "serf"}));
     succeeds(&a, &format!("join {} {}", b.ip, c.ip));
 
-    finds(
-        &a,
-        "",
-        "1 a:gossip-unencrypted b:gossip-unencrypted a:local-changes b:not-examined c:not-examined",
-    );
+    finds(&a, "", "1 a:gossip-unencrypted b:gossip-unencrypted b:not-examined c:not-examined");
     let text = || villein(&a, "doctor -security").stdout;
     wait_until("hosts share a line", || text().starts_with("a, b: gossip is not encrypted"), text);
     for command in ["doctor", "status"] {

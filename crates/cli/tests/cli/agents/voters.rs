@@ -107,11 +107,11 @@ fn recovery_needs_a_confirmation_and_raises_fencing_tokens(runtime: Runtime) {
 
 fn commands_warn_when_the_quorum_needs_their_host(runtime: Runtime) {
     let mut hosts = cluster(runtime, 21, "m", 3);
-    assert_eq!(villein(&hosts[2], "drain -safe").stderr, "");
-    let refused = villein(&hosts[1], "drain -safe");
+    assert_eq!(villein(&hosts[2], "drain").stderr, "");
+    let refused = villein(&hosts[1], "drain");
     assert!(refused.status == Some(1) && refused.stdout.contains("because m3 is drained"), "{refused:?}");
     assert!(!succeeds(&hosts[0], "members -name=m2").contains("villein_out"));
-    let (drained, reset) = (villein(&hosts[1], "drain"), villein(&hosts[1], "voters reset"));
+    let (drained, reset) = (villein(&hosts[1], "drain -force"), villein(&hosts[1], "voters reset"));
     assert_eq!((drained.status, reset.status), (Some(0), Some(1)));
     for printed in [drained, reset] {
         assert!(printed.stderr.contains("Warning: the quorum needs this host"), "{printed:?}");
@@ -148,7 +148,7 @@ fn safe_drains_at_once_leave_one_instance(runtime: Runtime) {
     for host in &hosts[..2] {
         succeeds(host, "wait -service=web -count=2");
     }
-    let printed = on_two_at_once(&hosts, "drain -safe -service=web");
+    let printed = on_two_at_once(&hosts, "drain -service=web");
     assert_eq!(printed.each_ref().map(|one| one.status), [Some(0), Some(1)], "{printed:?}");
     assert!(printed[1].stdout.contains("last healthy instance of the service web"), "{printed:?}");
 }
@@ -165,7 +165,7 @@ fn safe_drains_at_once_without_a_store_leave_a_duty_its_host(runtime: Runtime) {
         first("a leader and a standby", || villein(host, "duties www"), has_both);
     }
     // Nothing orders the two, so both may be refused.
-    let [_, refused] = on_two_at_once(&hosts, "drain -safe");
+    let [_, refused] = on_two_at_once(&hosts, "drain");
     assert_eq!(refused.status, Some(1), "{refused:?}");
     assert!(refused.stdout.contains("no other host can run the duty www"), "{refused:?}");
     first("a leader", || villein(&hosts[0], "duties www"), |one| one.stdout.starts_with("www  pair"));

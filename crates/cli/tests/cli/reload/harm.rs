@@ -79,7 +79,7 @@ fn refusal_warns_of_a_restart_and_force_overrides_it() {
 #[test]
 fn service_without_a_healthy_instance_may_leave_a_file() {
     let site = Site::with_file(204);
-    succeeds(&site.web, "drain -service=web");
+    succeeds(&site.web, "drain -force -service=web");
     write(&site.lb, "lb.j2", "# retired\n");
     reload(&site.lb, "", 0);
     site.expect_file("# retired\n");

@@ -59,10 +59,10 @@ fn drain_reports_that_a_service_includes_the_named_instance() {
     host.sees("blue=well green=well main=well");
 
     assert!(
-        villein(&host, "drain -service=web -instance=green")
+        villein(&host, "drain -force -service=web -instance=green")
             .stderr
             .contains("To drain only green, omit -service.")
     );
     host.sees("blue=drained green=drained main=well");
-    assert!(!villein(&host, "drain -service=web -instance=main").stderr.contains("omit -service"));
+    assert!(!villein(&host, "drain -force -service=web -instance=main").stderr.contains("omit -service"));
 }

@@ -206,7 +206,7 @@ fn check_of_a_duty_takes_a_change_back_on_a_drained_host_whose_client_has_gone()
     proxy.set_files(&[main_entry()]);
     proxy.reload("", 0);
     let lb = &proxy.site.lb;
-    succeeds(lb, "drain");
+    succeeds(lb, "drain -force");
 
     proxy.set_template("broken");
     let mut command = Command::new(Program::Villein.path());

@@ -114,8 +114,9 @@ fn export_from_before_a_rotation_is_imported_only_with_its_key_or_by_force() {
     let records: Vec<Value> = (0..64).map(|number| json!({"key": format!("a/{number}")})).collect();
     let export = succeeds(host, "kv export").replacen('[', &json!(records).to_string().replace(']', ","), 1);
     write(host, "export", &export);
-    let import =
-        |flag: &str| villein(host, &format!("kv import {flag}{}", host.dir.path("export").display()));
+    let import = |flag: &str| {
+        villein(host, &format!("kv import -overwrite {flag}{}", host.dir.path("export").display()))
+    };
 
     let both = with_keys(&[key("old", "A", false), key("new", "B", true)]);
     assert_applied(host, &both);

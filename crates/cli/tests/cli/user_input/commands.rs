@@ -121,10 +121,10 @@ fn exec_starts_on_no_host_after_ctrl_c() {
 }
 
 #[test]
-fn exec_skips_a_timed_out_host_and_continues() {
+fn exec_stops_at_a_timed_out_host_by_default() {
     let cluster = Cluster::new(5);
     cluster.without_db1(|| {
-        for (flag, stops) in [("", false), ("-stop-after=1", true)] {
+        for (flag, stops) in [("", true), ("-stop-after=0", false)] {
             let (status, text) =
                 run(&mut cluster.shell(&format!("villein exec -at-once=1 -timeout=1s {flag} ./mark now")));
             assert!(status == Some(2) && text.contains("no answer: db1") && text.contains("web2"), "{text}");

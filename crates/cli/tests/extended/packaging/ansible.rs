@@ -186,7 +186,7 @@ fn rebuild_first_hosts(site: &Site, control: &Control<'_>) {
     let address = floating_address(site);
     let tally = clients::fetching("rebuilds", Page { address, path: "/health", body: "ok\n" }, || {
         for name in &HOSTS[..3] {
-            site.until(name, "villein drain -safe");
+            site.until(name, "villein drain");
             site.host(name).rebuild();
             site.host(name).switch_on();
             add_repository(site, name);

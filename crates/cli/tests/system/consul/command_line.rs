@@ -170,7 +170,7 @@ fn consul_maint_needs_no_token_if_loopback_is_trusted() {
         reader.lines("maint -disable");
         reader.prints("maint", &[]);
 
-        succeeds(near, "drain");
+        succeeds(near, "drain -force");
         reader.is_refused("maint -disable", &["403", "villein undrain"]);
     });
 }

@@ -194,7 +194,7 @@ pub(super) fn beside_consul(test: impl FnOnce(&Host) + Send) {
         command.args(["-hcl=disable_update_check=true", "-hcl=connect{enabled=false}"]);
         let _consul = server(command);
         let config = json!({
-            "consul_addr": [VILLEIN], "rpc_auth": TOKEN, "tags": {"zone": "a"}, "exact_registrations": true,
+            "consul_addr": [VILLEIN], "rpc_auth": TOKEN, "tags": {"zone": "a"},
         });
         let villein = Host::new("n1", "127.0.0.1", Runtime::Smol, |_| config);
 

@@ -1,5 +1,4 @@
-//! Three containers from `cargo xtask image` on Docker's default bridge, with the image's own command line, and the host
-//! of the bridge.
+//! Three containers from `cargo xtask image` on Docker's default bridge, and the host of the bridge.
 
 use crate::harness::booted::{docker, docker_output, has_docker};
 use crate::harness::machine::DefaultBridge;
@@ -109,8 +108,9 @@ impl Story {
         let dir = TempDir::new("containers");
         let host = start_host(&dir);
         let health = ["--health-interval=1s"];
+        let args = ["agent", "-iface=eth0", "-discover=villein", "-event-handler=query:shell=/bin/bash"];
         let guests: Vec<Container> =
-            GUESTS.iter().map(|guest| Container::start(&image, guest, &health, &[])).collect();
+            GUESTS.iter().map(|guest| Container::start(&image, guest, &health, &args)).collect();
         for guest in &guests {
             guest.agent.wait_for("agent: Serf agent starting");
         }
@@ -212,6 +212,21 @@ fn containers_and_host_form_a_cluster() {
     story.host.signal("INT");
     assert_eq!(story.host.wait().code(), Some(0));
     guest_that_was_connected_anew_is_found(&story);
+}
+
+#[test]
+fn default_command_of_the_image_runs_nothing_for_a_query() {
+    if !can_make_containers() {
+        return;
+    }
+    let _bridge = DefaultBridge::exclusive();
+    let image = Image::new("default");
+    let guest = Container::start(&image, "alone", &[], &[]);
+    guest.agent.wait_for("agent: Serf agent starting");
+
+    let ask = || guest.run(&["query", "-timeout=1s", "shell", "id"]);
+    let printed = first("it acknowledges", ask, |printed| printed.stdout.contains("Total Acks: 1"));
+    assert!(printed.stdout.contains("Total Responses: 0"), "{printed:?}");
 }
 
 fn guest_is_healthy(guest: &Container) {

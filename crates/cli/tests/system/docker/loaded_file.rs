@@ -76,11 +76,11 @@ fn container_gets_its_first_file_and_its_rejection_is_undone() {
         "{printed:?}"
     );
     wait_until("the old file is restored", || file() == before, log);
-    assert_eq!(villein(&host, "drain -service=web -timeout=2s").status, Some(1));
+    assert_eq!(villein(&host, "drain -force -service=web -timeout=2s").status, Some(1));
 
     fs::write(host.dir.path("lb.j2"), template("")).expect("it is ours");
     succeeds(&host, "reload");
-    succeeds(&host, "drain -service=web");
+    succeeds(&host, "drain -force -service=web");
     assert!(!file().contains(":8080"));
     wait_until("nginx runs the drained file", runs_its_file, log);
     succeeds(&host, "drain -service=web -off");

@@ -91,7 +91,7 @@ fn failing_standby_command_keeps_host_from_leading() {
     set_broken(&site, SECOND, true);
     site.reload(SECOND, Some(&duty(json!({"standby": CHECK}))));
     site.wait_for_output(NEIGHBOUR, "status", "its 'standby' command fails with status 1");
-    site.villein(FIRST, "drain");
+    site.villein(FIRST, "drain -force");
     wait_for_checks(&site, SECOND);
     site.expect_history(V4, "+1 -1");
     set_broken(&site, SECOND, false);

@@ -11,7 +11,7 @@ fn hold_address_in_duty_restores_and_follows_link() {
     site.expect_history(V4, "+1 -1 +1");
     site.ip(NEIGHBOUR, &format!("link set {FIRST} down"));
     site.expect_history(V4, "+1 -1 +1 -1 +2");
-    site.villein(SECOND, "drain");
+    site.villein(SECOND, "drain -force");
     site.expect_history(V4, "+1 -1 +1 -1 +2 -2");
 }
 

@@ -50,7 +50,7 @@ fn standby_with_another_address_is_shown_and_refuses_a_safe_drain() {
 
     // The standby's guard restarts, and until then the refusal has another reason.
     let refusal = || {
-        let printed = site.villein(FIRST, "drain -safe");
+        let printed = site.villein(FIRST, "drain");
         printed.stdout + &printed.stderr
     };
     wait_until("the refusal names a move", || refusal().contains("villein duties -move=www"), refusal);
@@ -87,7 +87,7 @@ fn lone_host_takes_no_address_that_answers_arp() {
 fn switch_with_drained_standby_never_has_two_leaders() {
     let Some(site) = Gateways::with_duty("pair-switch", &duty(true)) else { return };
     for (needs_quorum, history) in [(false, "+1 -1 +1"), (true, "+1 -1 +1 -1 +1")] {
-        site.villein(SECOND, "drain");
+        site.villein(SECOND, "drain -force");
         site.reload(SECOND, Some(&duty(needs_quorum)));
         site.wait_for_output(NEIGHBOUR, "status", "needs a quorum here");
         site.reload(FIRST, Some(&duty(needs_quorum)));
@@ -96,7 +96,7 @@ fn switch_with_drained_standby_never_has_two_leaders() {
         site.wait_for_standby(SECOND);
     }
     site.reload(SECOND, Some(&duty(false)));
-    site.villein(FIRST, "drain");
+    site.villein(FIRST, "drain -force");
     site.wait_for_output(NEIGHBOUR, "duties", "on node2, the duty needs a quorum on node1");
     site.expect_history(V4, "+1 -1 +1 -1 +1 -1");
 }

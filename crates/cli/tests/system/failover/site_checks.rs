@@ -32,7 +32,7 @@ fn safe_drain_is_refused_until_the_standby_serves_the_site() {
         "status",
         &format!("\n\nSites: www answers, also on {FIRST}, but fails on {SECOND}\n"),
     );
-    let refused = site.villein(FIRST, "drain -safe");
+    let refused = site.villein(FIRST, "drain");
     assert!(
         refused.status == Some(1) && format!("{refused:?}").contains("a site check fails"),
         "{refused:?}"
@@ -41,7 +41,7 @@ fn safe_drain_is_refused_until_the_standby_serves_the_site() {
 
     let _standby = serve(SECOND);
     site.wait_for_output(FIRST, "status", &format!("also on {FIRST} and {SECOND}"));
-    let drained = site.villein(FIRST, "drain -safe");
+    let drained = site.villein(FIRST, "drain");
     assert_eq!(drained.status, Some(0), "{drained:?}");
 
     // An empty page has the status 200 too.

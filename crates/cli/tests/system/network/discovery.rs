@@ -111,7 +111,7 @@ fn joins_were_handled(dir: &TempDir) {
 
 fn custom_events_are_handled_once(hosts: &Hosts, dir: &TempDir) {
     let printed = hosts.run("node2", &["event", "hoge", "1234567890"]);
-    assert_eq!(printed.stdout, "Event 'hoge' dispatched! Coalescing enabled: true\n");
+    assert_eq!(printed.stdout, "Event 'hoge' dispatched! Coalescing enabled: false\n");
     for guest in GUESTS {
         let record = || dir.read(&format!("{guest}.hoge"));
         wait_until(&format!("{guest} handles the event"), || record().ends_with("==\n"), record);

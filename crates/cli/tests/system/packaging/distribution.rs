@@ -52,6 +52,7 @@ fn rpm_starts_restarts_and_stops_the_service() {
     let site = Site::boot_bare("rpm", &[OWN_USR, &dist], vec![("a", blank)]);
     let pid = || site.host("a").setting("MainPID");
     site.on("a", "rpm -i --nodeps /dist/*.rpm >/run/first && grep form-a-cluster.md /run/first");
+    site.on("a", "stat -c '%a %U:%G' /etc/villein | grep -x '750 root:villein'");
     site.on("a", "id villein && systemctl is-enabled villein-drain && villein init");
     site.on("a", "villein kv put kept yes && echo // edited >>/etc/villein/agent.json");
     let before = pid();

@@ -319,21 +319,25 @@ fn init_script_follows_the_conventions() {
     init(3, "status");
 }
 
-/// Only a fresh installation restricts changes. An upgrade takes no permission away.
 #[test]
-fn fresh_install_restricts_changes_to_the_group() {
+fn installation_and_upgrade_keep_other_users_out() {
     let Some(host) = Host::boot("rights") else { return };
     host.configure(r#"{"bind": "127.0.0.1"}"#);
     host.put("/postinst", &packaged("debian/postinst"));
+    let as_nobody = |line: &str| host.run(&format!("setpriv --reuid=65534 --clear-groups {line}"));
+
     // The second argument is the previously installed version.
-    for (args, is_refused) in [("configure 0.2.0", false), ("configure ''", true)] {
-        let installed = host.run(&format!("sh /postinst {args} && systemctl restart villein"));
-        assert_eq!(installed.status, Some(0), "{}", installed.stderr);
-        let changed = host.run("setpriv --reuid=65534 --clear-groups /villein tags -set a=b");
-        let why =
-            "Error setting tags: permission denied: run the command with sudo, or join the group villein\n";
-        let expected = if is_refused { why } else { "Successfully updated agent tags\n" };
-        assert_eq!(changed.stdout, expected, "{args}");
+    for args in ["configure 0.9.0", "configure ''"] {
+        expect(
+            &host,
+            0,
+            &format!("chmod 755 /etc/villein && sh /postinst {args} && systemctl restart villein"),
+        );
+        assert_eq!(expect(&host, 0, "stat -c '%a %U:%G' /etc/villein"), "750 root:villein\n");
+        assert_eq!(as_nobody("cat /etc/villein/agent.json").status, Some(1));
+
+        let why = "permission denied: run the command with sudo, or join the group villein";
+        assert_eq!(as_nobody("/villein tags -set a=b").stdout, format!("Error setting tags: {why}\n"));
     }
     assert_eq!(host.run("/villein tags -set a=b").status, Some(0));
 }
@@ -448,7 +452,7 @@ fn unit_runs_while_its_host_holds_the_duty() {
         wait_until(what, || is_so(&process()), || format!("{}{}", process(), host.status()));
     };
     wait_for("the service runs", &|process| process != "0\n");
-    assert_eq!(host.run("/villein drain").status, Some(0));
+    assert_eq!(host.run("/villein drain -force").status, Some(0));
     wait_for("a drained host gives it up", &|process| process == "0\n");
     assert_eq!(host.run("/villein drain -off").status, Some(0));
     wait_for("it runs again", &|process| process != "0\n");

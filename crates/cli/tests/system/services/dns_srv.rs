@@ -97,7 +97,7 @@ impl Site {
         self.villein("node3", "deregister d");
         self.reaches("a b", false);
         // The name does not exist without an instance.
-        self.villein("node1", "drain");
+        self.villein("node1", "drain -force");
         self.reaches("failed", true);
         self.villein("node2", "drain -off");
         self.reaches("c", true);

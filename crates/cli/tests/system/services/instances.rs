@@ -62,7 +62,7 @@ fn every_consumer_sees_registration_and_drain() {
     assert_eq!(dig("SRV", service), [records[0], records[2]]);
     succeeds(&owner, "drain -instance=blue -off");
     assert_eq!(list(), all);
-    succeeds(&owner, "drain -service=web");
+    succeeds(&owner, "drain -force -service=web");
     assert_eq!(other.instances(), "blue=drained green=drained web=drained");
 
     succeeds(&owner, "deregister blue");

@@ -194,7 +194,7 @@ fn assert_rejection_is_undone(test: &str, proxy: &'static Proxy, lines: &str) {
 
     // The agent retries the new file now and then, but must never leave it behind.
     site.until("the old file is restored", || site.dir.read("lb.cfg") == before);
-    site.exits(1, "drain -service=web -timeout=2s");
+    site.exits(1, "drain -force -service=web -timeout=2s");
 
     write_template(proxy, &site.dir, "");
     site.exits(0, "reload");
@@ -262,7 +262,7 @@ fn stopped_program_delays_no_drain_and_starts_with_the_new_file() {
 
         write_template(proxy, &site.dir, "# edited\n");
         assert!(site.exits(0, "reload").contains("nothing was confirmed"));
-        site.exits(0, "drain -service=web");
+        site.exits(0, "drain -force -service=web");
         assert!(site.dir.read("lb.cfg").contains("# edited"));
 
         site.restart();
@@ -275,11 +275,11 @@ fn assert_frozen_program_confirms_no_drain(proxy: &'static Proxy) {
     let Some(site) = Site::new("frozen", proxy) else { return };
     site.signal(Signal::SIGSTOP);
 
-    site.exits(1, "drain -service=web -timeout=2s");
+    site.exits(1, "drain -force -service=web -timeout=2s");
     site.until("status says why", || site.net.client(&site.agent, &["status"]).stdout.contains("is frozen"));
 
     site.signal(Signal::SIGCONT);
-    site.exits(0, "drain -service=web -timeout=2m");
+    site.exits(0, "drain -force -service=web -timeout=2m");
     site.until("the drain takes effect", || !site.is_served());
     site.assert_recovers();
 }

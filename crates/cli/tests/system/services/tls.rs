@@ -306,7 +306,7 @@ fn expiry_is_reported_for_a_listener_and_for_the_checks_that_verify_it() {
             })
         });
         // A guard would outlive the agent, and keep its environment.
-        succeeds(&host, "drain");
+        succeeds(&host, "drain -force");
         let mut command = Kind::from(Runtime::Smol).command();
         command.env("SSL_CERT_FILE", authority.dir.path("root.pem"));
         host.replace("INT", command);

@@ -118,7 +118,7 @@ fn instances_spread_both_ways(runtime: Runtime) {
     assert!(listed.matches(&long).count() == 2 && listed.contains("10.0.0.2"), "{listed}");
     assert_eq!(succeeds(&old, "services -format=json"), listed);
 
-    on_new("drain -instance=n1");
+    on_new("drain -force -instance=n1");
     on_old("drain -instance=o1");
     both_see("n1=drained n2=well o1=drained o2=well");
     on_new("deregister n2");
@@ -136,7 +136,7 @@ fn instances_survive_a_downgrade_and_an_upgrade(runtime: Runtime) {
     succeeds(&new, &format!("join {}", old.ip));
     for (host, id) in [(&new, "n"), (&old, "o")] {
         succeeds(host, &format!("register -service=web -id={id} -port=80 -check=none"));
-        succeeds(host, &format!("drain -instance={id}"));
+        succeeds(host, &format!("drain -force -instance={id}"));
     }
 
     downgrade(&mut new, &program);

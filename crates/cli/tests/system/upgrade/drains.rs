@@ -13,8 +13,8 @@ fn drained_host(ip: &str) -> Host {
     let host = Host::new("host", ip, Runtime::Smol, |_| json!({"services": services}));
     succeeds(&host, "register -service=app -id=blue -port=4 -check=none");
     succeeds(&host, "register -service=api -id=green -port=5 -check=none");
-    succeeds(&host, "drain -instance=db -instance=blue -service=API");
-    succeeds(&host, "drain -service=Web -for=1h");
+    succeeds(&host, "drain -force -instance=db -instance=blue -service=API");
+    succeeds(&host, "drain -force -service=Web -for=1h");
     host.sees("blue=drained db=drained green=drained mail=well web=drained");
     host
 }
@@ -24,7 +24,7 @@ fn drains_changed_after_a_downgrade_stay_changed_after_the_upgrade() {
     let Some(program) = released_binary() else { return };
     let mut host = drained_host("127.55.87.1");
     succeeds(&host, "register -service=app -id=absent -port=6 -check=none");
-    succeeds(&host, "drain -instance=absent");
+    succeeds(&host, "drain -force -instance=absent");
     succeeds(&host, "register -service=app -id=absent -port=6 -check=none -ttl=1s");
     host.sees("blue=drained db=drained green=drained mail=well web=drained");
     downgrade(&mut host, &program);
@@ -32,7 +32,7 @@ fn drains_changed_after_a_downgrade_stay_changed_after_the_upgrade() {
     let status = villein(&host, "status").stdout;
     assert!(status.contains("blue") && !status.contains('~'), "{status}");
     succeeds(&host, "drain -instance=blue -service=api -off");
-    succeeds(&host, "drain -instance=mail");
+    succeeds(&host, "drain -force -instance=mail");
     host.restart("TERM");
     succeeds(&host, "register -service=app -id=absent -port=6 -check=none");
     host.sees("absent=drained blue=well db=drained green=well mail=drained web=drained");

@@ -50,7 +50,7 @@ fn reasons_of_drains_and_checks_are_read_both_ways() {
     for host in [&new, &old] {
         host.sees("db=ill db=ill web=well web=well");
     }
-    succeeds(&new, "drain -service=web -reason=deploy-on-new");
+    succeeds(&new, "drain -force -service=web -reason=deploy-on-new");
     succeeds(&old, "drain -service=web -reason=deploy-on-old");
 
     for name in ["new", "old"] {

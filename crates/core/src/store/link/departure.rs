@@ -6,8 +6,12 @@ use super::{Action, Cx, Link, Note};
 use crate::store::{Body, Margin, Poll, Role};
 use crate::time::{Duration, Instant};
 
-/// Longest wait of a voter for its successor, and for a sign of the leader meanwhile.
-const HANDOVER: Duration = Duration::from_secs(20);
+/// Bounds of a voter's wait for its successor. Between them it is three times the longest grant, because a change of voters
+/// waits for such a grant twice: while the successor abstains, and until the old voters' grants have ended.
+const HANDOVER_MIN: Duration = Duration::from_secs(20);
+const HANDOVER_MAX: Duration = Duration::from_mins(1);
+
+/// Longest wait for a sign of the leader meanwhile.
 pub(super) const LEADER_SILENCE: Duration = Duration::from_secs(3);
 
 /// Longest wait of an exiting leader for the next one.
@@ -27,6 +31,8 @@ pub enum DepartureKind {
 pub(super) struct Departure {
     kind: DepartureKind,
     since: Instant,
+    /// When it stops waiting for a successor.
+    give_up_at: Instant,
     successor_expected_until: Instant,
     is_over: bool,
 }
@@ -53,7 +59,9 @@ impl Link {
 
     pub(super) fn depart(&mut self, kind: DepartureKind, cx: &mut Cx<'_>) {
         let successor_expected_until = cx.now + LEADER_SILENCE;
-        self.departure = Some(Departure { kind, since: cx.now, successor_expected_until, is_over: false });
+        let give_up_at = cx.now + (cx.local.lease_status.longest * 3).clamp(HANDOVER_MIN, HANDOVER_MAX);
+        self.departure =
+            Some(Departure { kind, since: cx.now, give_up_at, successor_expected_until, is_over: false });
         if self.shuts_down() {
             self.margin.set(true, cx.now);
         }
@@ -75,7 +83,7 @@ impl Link {
             },
             DepartureKind::ForGood => departure.successor_expected_until,
         };
-        let mut deadline = successor_expected_until.min(departure.since + HANDOVER);
+        let mut deadline = successor_expected_until.min(departure.give_up_at);
         // This replica's vote is needed until the next leader is elected.
         let voters =
             self.list().map_or(0, |list| list.seats.iter().filter(|seat| seat.role == Role::Voter).count());
@@ -91,7 +99,7 @@ impl Link {
             && let Some(departure) = &mut self.departure
         {
             departure.is_over = true;
-            if due == departure.since + HANDOVER {
+            if due == departure.give_up_at {
                 cx.out.push(Action::Note(Note::HandoverTimedOut));
             }
         }

@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_mins(1);
 const SERVED: Duration = Duration::from_secs(8);
 
 const WARNED: &str = "drain warned";
-const REFUSED: &str = "drain -safe refused";
+const REFUSED: &str = "drain refused";
 const WAITED: &str = "drain waited for a handover";
 const RECOVERED: &str = "recovery from a log without an owner";
 const NAMED_SOURCE: &str = "recovery asked for its source";

@@ -147,7 +147,7 @@ impl Operator<'_> {
         self.pass(time)
     }
 
-    /// Returns the hosts that are drained. The operator goes ahead after a warning, unless it uses `-safe`.
+    /// Returns the hosts that are drained. Unless `is_safe`, the operator passes `-force`, and goes ahead after a warning.
     fn drain_regardless(&mut self, hosts: &[HostId]) -> Verdict<Vec<HostId>> {
         let is_safe = self.rng.below(3) == 0;
         let drained = self.drain(hosts, is_safe)?;

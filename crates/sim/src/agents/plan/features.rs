@@ -23,7 +23,7 @@ pub struct Features {
     pub has_site: bool,
     /// Whether the store has an encrypted prefix.
     pub has_secrets: bool,
-    /// Whether hosts with the Consul API have `exact_registrations`.
+    /// Whether clients of the Consul API register instances that share a port.
     pub has_twins: bool,
 }
 

@@ -283,9 +283,6 @@ impl Machine {
                 json!({"path": SECRET_FILE, "template": SECRET_TEMPLATE.0, "at_least": 0, "mode": "0600"}),
             );
         }
-        if plan.features.has_twins && self.role.has_apis {
-            config["exact_registrations"] = true.into();
-        }
     }
 
     /// The generated files of a proxy.

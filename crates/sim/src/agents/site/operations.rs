@@ -9,7 +9,6 @@ use crate::agents::plan::{BATCH_SLOT, Operation, Scope, Step, VOTERS};
 use crate::agents::planted::Fault;
 use crate::agents::truth::history::End;
 use crate::agents::truth::instances::Target;
-use crate::agents::truth::twins::Place;
 use crate::network::{Change, HostId, Transport};
 use villein_agent::client::exec::Pace;
 use villein_agent::io::{Input, Signal};
@@ -56,7 +55,7 @@ impl SiteWorld<'_> {
             Operation::Restart(pause) => self.terminate(id, RESTART, pause),
             Operation::Stop(pause) => self.terminate(id, STOP, pause),
             Operation::Reboot(pause) => {
-                host.twins.on_end_of_boot(Place::Unknown);
+                host.twins.on_end_of_boot();
                 self.env.truth.instances.on_shutdown(id);
                 self.terminate(id, SHUTDOWN, pause);
             }
@@ -304,7 +303,7 @@ impl SiteWorld<'_> {
         host.work.power_off();
         host.children.clear();
         host.frontend.running = None;
-        host.twins.on_end_of_boot(Place::Absent);
+        host.twins.on_end_of_boot();
         host.loaded.clear();
         host.loaded_instances.clear();
         host.readers.fill_with(Reader::default);

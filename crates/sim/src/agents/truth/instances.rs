@@ -1,7 +1,7 @@
 //! What the operator has been promised about registrations, and about drains of containers and registrations.
 
 use super::State;
-use crate::agents::plan::{APP, BATCH, BATCH_SLOT, SLOTS, Service, name};
+use crate::agents::plan::{APP, BATCH, BATCH_SLOT, REPORTING, SLOTS, Service, name};
 use crate::agents::site::SiteHost;
 use crate::agents::site::docker::container_name;
 use crate::network::HostId;
@@ -158,10 +158,14 @@ impl Instances {
         }
     }
 
-    /// Registrations end with the boot.
+    /// Registrations end with the boot, except for the one that has come through the Consul API.
     pub(in crate::agents) fn on_power_off(&mut self, host: HostId, now: Instant) {
-        for (_, registration) in self.registrations.range_mut((host, 0)..=(host, BATCH_SLOT)) {
-            *registration = Registration { conn: 0, sent: now, ttl: None, confirmed: Some(now) };
+        for ((_, slot), registration) in self.registrations.range_mut((host, 0)..=(host, BATCH_SLOT)) {
+            if *slot == REPORTING {
+                registration.confirmed = None;
+            } else {
+                *registration = Registration { conn: 0, sent: now, ttl: None, confirmed: Some(now) };
+            }
         }
     }
 

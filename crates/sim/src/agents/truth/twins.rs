@@ -80,11 +80,14 @@ impl Twins {
         self.share_drains();
     }
 
-    /// Registrations end with the boot, and their drains may outlast it.
-    pub(in crate::agents) fn on_end_of_boot(&mut self, place: Place) {
-        for twin in self.all.iter_mut().filter(|twin| twin.place != Place::Absent) {
-            twin.place = place;
+    /// Registrations outlast the boot, unless the last changes have not reached the disk.
+    pub(in crate::agents) fn on_end_of_boot(&mut self) {
+        let is_stored = self.unstored_since.is_none();
+        for twin in &mut self.all {
             twin.is_drained = false;
+            if !is_stored {
+                twin.place = Place::Unknown;
+            }
         }
     }
 
@@ -106,9 +109,12 @@ impl Twins {
         self.all.iter_mut().for_each(|twin| twin.may_have_been_drained = false);
     }
 
-    /// The new disk may have the drains of any earlier time.
+    /// The new disk may have the registrations and drains of any earlier time.
     pub(in crate::agents) fn on_disk_replaced(&mut self) {
-        self.all.iter_mut().for_each(|twin| twin.may_be_drained = true);
+        for twin in &mut self.all {
+            twin.place = Place::Unknown;
+            twin.may_be_drained = true;
+        }
     }
 
     pub(in crate::agents) fn may_have_drain(&self) -> bool {

@@ -47,14 +47,14 @@ const UNUSED_SETTINGS: [Exemption; 9] = [
         "rpc_auth rpc_changes http_read_token http_hosts http_register_loopback consul_maintenance_loopback \
          gossip_verify_incoming gossip_verify_outgoing skip_inbound_label_check validate_node_names user_event_size_limit \
          long_event_size_limit query_size_limit query_response_size_limit exec.authorized_keys exec.require_signature \
-         kv_optional docker_image_labels",
+         kv_optional docker_image_labels allow_unencrypted_join",
     ),
     (
         "It only changes a name or the weight of a warning, or has no effect.",
-        "role reclaim_time dns_domain consul_datacenter accept_warnings accept_single_voter",
+        "role reclaim_time dns_domain consul_datacenter accept_warnings accept_single_voter exact_registrations",
     ),
     (
-        "The truth has no model of it yet: two live hosts with one name, and registrations that outlast a boot.",
+        "The truth has no model of it yet: two live hosts with one name, and instances of `villein register` that outlast a boot.",
         "disable_name_resolution keep_registrations",
     ),
 ];

@@ -9,7 +9,7 @@
 
 mod suggest;
 
-use crate::limits::{HANDLER_CONCURRENCY_MAX, HANDLER_QUEUE, HANDLER_QUEUE_MAX};
+use crate::limits::{HANDLER_CONCURRENCY_MAX, HANDLER_QUEUE_MAX};
 use crate::model::alerts;
 use crate::model::contact::Contact;
 use crate::model::service::changes::EVENT;
@@ -209,7 +209,8 @@ pub struct Handler {
     pub command: Vec<u8>,
     /// Time limit, after which a script and all processes that it started are ended; `None` for no limit.
     pub timeout: Option<Duration>,
-    /// Number of events that may wait for this handler, from 1 to [`HANDLER_QUEUE_MAX`]; the oldest are dropped.
+    /// Number of events that may wait for this handler, from 1 to [`HANDLER_QUEUE_MAX`]; the oldest are dropped. By
+    /// default it is `usize::MAX`, and only their bytes are bounded.
     pub queue: usize,
     /// Number of scripts of this handler that may run at once, from 1 to [`HANDLER_CONCURRENCY_MAX`]. With 1, they take
     /// turns with the scripts of other handlers. With more, a script starts as soon as there is an event, so events are
@@ -325,7 +326,7 @@ impl Handler {
             })?,
             command: command.to_vec(),
             timeout: options.timeout().map_err(refused)?,
-            queue: bounded("queue", options.queue, HANDLER_QUEUE, HANDLER_QUEUE_MAX).map_err(refused)?,
+            queue: bounded("queue", options.queue, usize::MAX, HANDLER_QUEUE_MAX).map_err(refused)?,
             concurrency: bounded("concurrency", options.concurrency, 1, HANDLER_CONCURRENCY_MAX)
                 .map_err(refused)?,
             again: options.again == Some(true),
@@ -521,7 +522,7 @@ mod tests {
     fn options_stand_before_the_filter() {
         let parse = |text: &str| Handler::parse(text.as_bytes()).expect("the handler is valid");
         let plain = parse("user:a=x.sh --b=c");
-        assert_eq!((plain.timeout, plain.queue, plain.concurrency), (None, HANDLER_QUEUE, 1));
+        assert_eq!((plain.timeout, plain.queue, plain.concurrency), (None, usize::MAX, 1));
         for text in [
             "{timeout=1m30s,queue=64,concurrency=4}user:a=x.sh --b=c",
             "{concurrency=4, queue = 64 ,timeout=90s }user:a=x.sh --b=c",

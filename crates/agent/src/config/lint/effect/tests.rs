@@ -41,7 +41,6 @@ fn setting_without_its_need_warns_until_another_file_provides_it() {
         ("http_hosts", r#""http_hosts": ["a"]"#, r#""consul_addr": ":1""#),
         ("http_register_loopback", r#""http_register_loopback": true, "http_addr": "unix:/s""#, http),
         ("consul_maintenance_loopback", r#""consul_maintenance_loopback": true"#, r#""consul_addr": ":1""#),
-        ("exact_registrations", r#""exact_registrations": true"#, r#""consul_addr": ":1""#),
         ("consul_datacenter", r#""consul_datacenter": "east""#, r#""dns_addr": ":53""#),
         ("retry_max_attempts", r#""retry_max_attempts": 3"#, r#""retry_join": ["a"]"#),
         ("mdns.disable_ipv4", r#""mdns": {"disable_ipv4": true}"#, discover),
@@ -72,6 +71,13 @@ fn setting_without_its_need_warns_until_another_file_provides_it() {
         assert_only(&warnings(&[&setting]), &format!("a:1: '{key}': "));
         assert_eq!(warnings(&[&setting, &need]), [""; 0]);
     }
+}
+
+#[test]
+fn allowing_unencrypted_joins_has_no_effect_with_a_key() {
+    let (allow, key) = (r#"{"allow_unencrypted_join": true}"#, r#"{"keyring_file": "k"}"#);
+    assert_eq!(warnings(&[allow]), [""; 0]);
+    assert_only(&warnings(&[allow, key]), "a:1: 'allow_unencrypted_join': ");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Lists the duties without a quorum, from the views of their hosts.
 //!
-//! Invariant: only a host that answers counts as a standby, because `drain -safe` relies on that. A leader also counts if another
+//! Invariant: only a host that answers counts as a standby, because `drain` relies on that. A leader also counts if another
 //! host hears it, as while its agent restarts.
 
 use crate::cx::Cx;

@@ -59,7 +59,7 @@ const SECOND: Nanos = 1_000_000_000;
 
 /// Exit status if the lease is not available now: `EX_TEMPFAIL` of sysexits.h.
 pub const NOT_NOW: u8 = 75;
-/// Exit status if the lease was lost and the command has left none, or if something may still run.
+/// Exit status if the lease was lost and the command has left no failure of its own, or if something may still run.
 pub const LOST: u8 = 1;
 
 /// A command that the guard runs.

@@ -60,6 +60,8 @@ pub(super) struct History {
     pub(super) has_detached: bool,
     /// Exit status of the command of `villein lock`, until the next request.
     pub(super) exit_status: Option<u8>,
+    /// Whether the work was stopped because its lease was lost.
+    pub(super) is_cut_short: bool,
     /// Why the guard gave up the last lease by its own decision, until the next request.
     pub(super) release_reason: Option<String>,
 }

@@ -356,6 +356,18 @@ fn slow_stop_gets_a_longer_timeout_on_each_retry() {
 }
 
 #[test]
+fn lock_that_loses_its_lease_fails_even_if_the_command_ends_cleanly() {
+    for (status, expected) in [(0, LOST), (143, 143)] {
+        let mut world = World::new(wishes());
+        world.hold();
+        world.give(Input::Lease(LeaseRecord::End("the quorum is lost".into())));
+        world.end(Job::Main, status);
+        world.pass(5 * SECOND);
+        assert_eq!(world.take().last(), Some(&Action::Exit(expected)));
+    }
+}
+
+#[test]
 fn lock_retries_stop_for_a_minute() {
     let mut world = World::new(Wishes { has_stop: true, ..wishes() });
     world.hold();

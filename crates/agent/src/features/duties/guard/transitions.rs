@@ -46,6 +46,7 @@ impl GuardState {
         self.enter(Phase::Requesting { lease: None, logged_reason: String::new() });
         self.agent.open_request();
         self.history.exit_status = None;
+        self.history.is_cut_short = false;
         self.history.release_reason = None;
         let bid = self.renew_bid();
         out.push(Action::Ask { takes_back: bid.preempts });
@@ -182,6 +183,7 @@ impl GuardState {
 
     /// Begins to stop all that this guard has started. While it waits for a lease, that is at most a check.
     pub(super) fn begin_stopping(&mut self, mut next: NextStep, out: &mut Vec<Action>) {
+        self.history.is_cut_short |= next == NextStep::Exit(LOST) && self.phase.is_active() && self.is_busy;
         if let Some(Command::Exited { status, .. }) = self.phase.command() {
             // The job has run to its end, so it must not run again, whatever ends the wait for its processes.
             next = NextStep::Exit(status);
@@ -266,7 +268,11 @@ impl GuardState {
         match next {
             NextStep::Retry(_) if is_orphaned => self.exit(None, LOST, out),
             NextStep::Retry(delay) => self.enter(Phase::Standby { until: now + delay }),
-            NextStep::Exit(status) => self.exit(None, self.history.exit_status.unwrap_or(status), out),
+            NextStep::Exit(status) => {
+                let status = self.history.exit_status.unwrap_or(status);
+                // A command that ends cleanly on SIGTERM has not finished its work.
+                self.exit(None, if status == 0 && self.history.is_cut_short { LOST } else { status }, out);
+            }
         }
     }
 

@@ -277,6 +277,13 @@ impl Handlers {
         self.queues.iter().map(HandlerQueue::counts).collect()
     }
 
+    /// The command of each handler that has dropped events, with the time of the last drop and their number.
+    pub(super) fn drops(&self) -> impl Iterator<Item = (&[u8], Instant, u64)> {
+        self.queues
+            .iter()
+            .filter_map(|lane| Some((&lane.handler.command[..], lane.dropped_at?, lane.counts().dropped)))
+    }
+
     /// Start and command of the script that has run for the longest time.
     pub(super) fn oldest_script(&self) -> Option<(Instant, &[u8])> {
         self.runs.values().map(|run| (run.started, run.handler.command.as_slice())).min()

@@ -9,13 +9,13 @@ use crate::cx::Cx;
 use crate::cx::throttle::Throttle;
 use crate::features::handlers::report::{Exit, HandlerCounts};
 use crate::features::handlers::script::Job;
-use crate::limits::HANDLER_QUEUE_BYTES;
+use crate::limits::{HANDLER_EVENT_OVERHEAD, HANDLER_MEMBER_EVENTS, HANDLER_QUEUE_BYTES};
 use crate::text::escape;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 use villein_core::note::Level;
-use villein_core::time::Duration;
+use villein_core::time::{Duration, Instant};
 
 /// A handler with its waiting events.
 #[derive(Debug)]
@@ -26,6 +26,8 @@ pub(super) struct HandlerQueue {
     queue: Queue,
     counts: HandlerCounts,
     losses: Throttle,
+    /// When it has last dropped an event.
+    pub(super) dropped_at: Option<Instant>,
 }
 
 /// Waiting job for one event.
@@ -45,6 +47,8 @@ pub(super) struct Waiting {
 struct Queue {
     jobs: VecDeque<Waiting>,
     bytes: usize,
+    /// The jobs that are member events. Counting them for each new event would take quadratic time.
+    member_events: usize,
     /// Numbers of events that were combined with others, and the jobs that they have now.
     folded: Vec<(u64, Option<Job>)>,
 }
@@ -57,6 +61,7 @@ impl HandlerQueue {
             queue: Queue::default(),
             counts: HandlerCounts::default(),
             losses: Throttle::default(),
+            dropped_at: None,
         }
     }
 
@@ -78,7 +83,7 @@ impl HandlerQueue {
             return lane;
         }
         let counts = HandlerCounts { running: lane.counts.running, ..HandlerCounts::default() };
-        HandlerQueue { counts, losses: Throttle::default(), ..lane }
+        HandlerQueue { counts, losses: Throttle::default(), dropped_at: None, ..lane }
     }
 
     /// Whether one more script of this handler may run.
@@ -147,9 +152,12 @@ impl HandlerQueue {
         let count = dropped.len() as u64;
         self.counts.dropped += count;
         cx.counters.handlers_dropped += count;
-        if count > 0
-            && let Some(total) = self.losses.add(cx.clock.now, count)
-        {
+        if count == 0 {
+            return dropped;
+        }
+
+        self.dropped_at = Some(cx.clock.now);
+        if let Some(total) = self.losses.add(cx.clock.now, count) {
             let command = escape::line(&self.handler.command);
             let text = format!("Script '{command}' is too slow, dropping its oldest events: {total} so far");
             cx.log(Level::Warn, "agent", &text);
@@ -167,6 +175,12 @@ impl HandlerQueue {
             cx.log(Level::Warn, "agent", &text);
         }
         self.queue.jobs
+    }
+}
+
+impl Waiting {
+    fn bytes(&self) -> usize {
+        self.job.bytes() + HANDLER_EVENT_OVERHEAD
     }
 }
 
@@ -196,20 +210,34 @@ impl fmt::Display for Exit {
 impl Queue {
     /// Appends a job. Returns the jobs that were dropped to make room, the oldest first. A single job always has room.
     fn push(&mut self, waiting: Waiting, room: usize) -> Vec<Waiting> {
-        let bytes = waiting.job.bytes();
+        if self.member_events >= HANDLER_MEMBER_EVENTS {
+            self.fold();
+        }
+
         let mut dropped = Vec::new();
-        while self.jobs.len() >= room || self.bytes + bytes > HANDLER_QUEUE_BYTES {
+        while self.jobs.len() >= room || self.bytes + waiting.bytes() > HANDLER_QUEUE_BYTES {
             if self.fold() {
                 continue;
             }
             let oldest = self.jobs.iter().position(|waiting| waiting.job.members().is_none()).unwrap_or(0);
             let Some(oldest) = self.jobs.remove(oldest) else { break };
-            self.bytes -= oldest.job.bytes();
+            self.count_out(&oldest);
             dropped.push(oldest);
         }
-        self.bytes += bytes;
+
+        self.count_in(&waiting);
         self.jobs.push_back(waiting);
         dropped
+    }
+
+    fn count_in(&mut self, waiting: &Waiting) {
+        self.bytes += waiting.bytes();
+        self.member_events += usize::from(waiting.job.members().is_some());
+    }
+
+    fn count_out(&mut self, waiting: &Waiting) {
+        self.bytes -= waiting.bytes();
+        self.member_events -= usize::from(waiting.job.members().is_some());
     }
 
     /// Combines the waiting member events if that makes them fewer. The first job stays as it is, because the host may
@@ -217,7 +245,7 @@ impl Queue {
     fn fold(&mut self) -> bool {
         let before = self.jobs.len();
         let waiting = || self.jobs.iter().skip(1).filter_map(|waiting| waiting.job.members());
-        if waiting().count() <= coalesce::ORDER.len() {
+        if self.member_events <= coalesce::ORDER.len() || waiting().count() <= coalesce::ORDER.len() {
             return false;
         }
         let mut folded = fold(waiting()).into_iter();
@@ -230,20 +258,21 @@ impl Queue {
             self.folded.push((waiting.number, job.clone()));
             job.map(|job| waiting.job = job).is_some()
         });
-        self.bytes = self.jobs.iter().map(|waiting| waiting.job.bytes()).sum();
+        self.bytes = self.jobs.iter().map(Waiting::bytes).sum();
+        self.member_events = self.jobs.iter().filter(|waiting| waiting.job.members().is_some()).count();
         self.jobs.len() < before
     }
 
     /// Puts a job back that was the oldest one.
     fn put_back(&mut self, waiting: Waiting) {
-        self.bytes += waiting.job.bytes();
+        self.count_in(&waiting);
         self.jobs.push_front(waiting);
     }
 
     /// Removes the oldest job.
     fn pop(&mut self) -> Option<Waiting> {
         let oldest = self.jobs.pop_front()?;
-        self.bytes -= oldest.job.bytes();
+        self.count_out(&oldest);
         Some(oldest)
     }
 }
@@ -251,7 +280,6 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::HANDLER_QUEUE;
     use villein_core::member::{Event, Member, MemberEventKind, Status, Tags, Versions, WireAddr};
 
     #[test]
@@ -267,7 +295,7 @@ mod tests {
             }
         };
         let mut queue = Queue::default();
-        let mut push = |bytes: usize| queue.push(waiting(bytes), HANDLER_QUEUE).len();
+        let mut push = |bytes: usize| queue.push(waiting(bytes), usize::MAX).len();
         for _ in 0..3 {
             assert_eq!(push(HANDLER_QUEUE_BYTES / 4), 0);
         }

@@ -56,7 +56,7 @@ fn guide_loses_no_request() {
     let client = client(31, &one);
 
     one.set("VERSION=1.5");
-    one.follows_guide("villein compose rollout -strict");
+    one.follows_guide("villein compose rollout");
     serves(&client, &["1.5"]);
 
     one.set("VERSION=broken");
@@ -90,9 +90,7 @@ fn guide_loses_no_request() {
     serves(&client, &["1.4", "1.5"]);
 
     one.set("VERSION=1.6");
-    one.follows_guide(
-        "villein exec -service=shop -at-once=1 -stop-after=1 -- villein compose rollout -strict -dir=/srv/shop",
-    );
+    one.follows_guide("villein exec -service=shop -at-once=1 -- villein compose rollout -dir=/srv/shop");
     serves(&client, &["1.6"]);
 
     change_route([&one, &two]);

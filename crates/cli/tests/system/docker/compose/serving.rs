@@ -116,7 +116,7 @@ fn dependent_is_back_after_an_interruption_or_a_failure() {
     host.awaits("! villein info | grep drained");
 
     host.set("V=3");
-    host.exits(0, &format!("villein drain -instance={}-front-1 -reason=kept", host.name));
+    host.exits(0, &format!("villein drain -force -instance={}-front-1 -reason=kept", host.name));
     rollout(&host, 0, "-recreate web", &["front: restarting", "may keep an old one: spare\n"]);
     answers(&host, &host.name, 3);
     host.awaits("villein info | grep 'front-1 = kept'");
@@ -137,7 +137,7 @@ fn warnings_and_the_options_of_compose_up_take_effect() {
     let running = || host.exits(0, "docker compose ps --format={{.Name}}");
 
     let printed =
-        rollout(&host, 1, "-strict", &["PASSWORD", "shop-web-1 empties that value in its variable URL"]);
+        rollout(&host, 1, "", &["Set PASSWORD", "shop-web-1 empties that value in its variable URL"]);
     assert!(!printed.contains("secret"), "{printed}");
     assert_eq!(running(), "shop-old-1\nshop-web-1\n");
 

@@ -38,9 +38,9 @@ pub(super) fn float_address(cluster: &Cluster) {
     answers("web2");
 
     site.until("web3", &format!("{} | grep 'standbys.*web1'", guide.span("villein status ")));
-    site.on("web2", &guide.span("villein drain -safe"));
+    site.on("web2", &guide.span("villein drain"));
     answers("web1");
-    site.on("web1", &format!("! {}", guide.span("villein drain -safe")));
+    site.on("web1", &format!("! {}", guide.span("villein drain")));
     site.on("web2", &guide.span("villein drain -off"));
     withdraw(cluster, "address");
     guide.finish();

@@ -9,7 +9,7 @@
 
 # With -detailed-exitcode, an earlier drain keeps its reason and expiry. The previous host may need a moment to become a standby again.
 - name: Drain the host, if the cluster can do without it
-  ansible.builtin.command: villein drain -safe -detailed-exitcode -reason={{ villein_reboot_reason | quote }}
+  ansible.builtin.command: villein drain -detailed-exitcode -reason={{ villein_reboot_reason | quote }}
   register: villein_drain
   until: villein_drain.rc in [0, 2]
   retries: 5
