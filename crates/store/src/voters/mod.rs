@@ -325,11 +325,14 @@ impl Reconfiguration {
                 self.contacts.poll(standby.name, invitation, IDLE, view);
             }
         }
+
+        // If two voters leave and one host can succeed them, the one that keeps its seat is needed for that change.
+        let is_changing = self.step.is_some() || target.voters.iter().any(|one| !one.votes());
         for seat in &view.list.seats {
             let resigns = self.contacts.of_seat(seat).is_some_and(|report| !report.is_eligible);
             let stays = target.voters.is_empty() || target.voters.iter().any(|one| one.seat == Some(seat));
             let pause = if resigns || self.step.is_some() { URGENT } else { IDLE };
-            let keeps = resigns && stays && !target.lacks_reports;
+            let keeps = resigns && stays && !target.lacks_reports && !is_changing;
             self.contacts.poll(&seat.name, Poll { invites: false, keeps }, pause, view);
         }
     }

@@ -147,6 +147,19 @@ fn resigning_voter_is_kept_only_without_a_successor() {
 }
 
 #[test]
+fn two_resigning_voters_both_wait_for_their_one_successor() {
+    let mut leader = Leader::new(&["a", "b", "c"], &["d"]);
+    for host in ["b", "c"] {
+        leader.report(host, HostReport { is_eligible: false, ..leader.healthy_report(host) });
+    }
+    leader.step();
+    leader.report("d", HostReport { id: None, ..leader.healthy_report("d") });
+    leader.pass(IDLE, &["b", "c"]);
+    leader.step();
+    assert_eq!(["b", "c"].map(|host| leader.poll_of(host)), [Some(Poll { invites: false, keeps: false }); 2]);
+}
+
+#[test]
 fn voters_are_polled_sooner_during_a_change() {
     for (spare_hosts, is_polled) in [(&[][..], false), (&["b", "c"][..], true)] {
         let mut leader = Leader::new(&["a"], spare_hosts);
