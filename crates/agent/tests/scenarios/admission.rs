@@ -31,6 +31,10 @@ fn new_host_refuses_an_unknown_host_with_a_reason() {
     cluster.pass(seconds(10));
     assert_eq!(cluster.alive(), [1, 1]);
     assert!(cluster.hosts[new].files.contains_key(MARK));
+
+    cluster.join(new, unknown);
+    cluster.pass(seconds(10));
+    assert_eq!(cluster.alive(), [1, 1], "a join that has failed does not open its own host");
 }
 
 #[test]

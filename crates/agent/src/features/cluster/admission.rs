@@ -14,7 +14,7 @@ use villein_core::Node;
 pub(super) struct Admission {
     /// Whether the host has never had a peer. [`StateFile::Unjoined`] keeps that across restarts.
     is_unjoined: bool,
-    /// Whether this run of the agent was told to join or discover other hosts.
+    /// Whether its settings have it join or discover other hosts.
     seeks_peers: bool,
 }
 
@@ -23,10 +23,6 @@ impl Admission {
         let seeks_peers =
             !settings.start_join.is_empty() || !settings.retry_join.is_empty() || settings.discover.is_some();
         Admission { is_unjoined: settings.is_unjoined, seeks_peers }
-    }
-
-    pub(super) fn on_join(&mut self) {
-        self.seeks_peers = true;
     }
 
     pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) {
@@ -41,5 +37,6 @@ impl Admission {
             && !self.seeks_peers
             && !settings.dynamic.allows_unencrypted_join
             && node.keyring().is_none()
+            && !node.others_live()
     }
 }

@@ -112,6 +112,10 @@ impl Joins {
     }
 
     /// Whether another join may start. The agent's own joins always may, because they are few.
+    pub(super) fn is_running(&self) -> bool {
+        !self.running.is_empty()
+    }
+
     fn has_place(&self, purpose: JoinPurpose) -> bool {
         purpose.is_own() || self.running.values().filter(|join| !join.purpose.is_own()).count() < JOINS
     }

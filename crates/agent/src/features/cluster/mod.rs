@@ -245,7 +245,7 @@ impl Cluster {
             Input::AbsenceAnnounced => self.lifecycle.on_announced(cx),
             Input::LeaveReply(reply) => self.lifecycle.on_left(reply, cx),
             Input::NameLost { matching, responses } => self.lifecycle.on_name_lost(matching, responses, cx),
-            Input::Join { purpose, texts, replay } => self.join(purpose, texts, replay, cx),
+            Input::Join { purpose, texts, replay } => self.joins.begin(purpose, texts, replay, cx),
             Input::Resolved(id, result) => self.joins.on_resolved(id, result, cx),
             Input::JoinReply(number, reply) => self.joins.on_reply(number, reply, cx),
             Input::JoinEnded(outcome) => self.on_join_ended(outcome, cx),
@@ -315,16 +315,9 @@ impl Cluster {
         }
     }
 
-    /// Whether the node must refuse all other hosts.
+    /// Whether the node must refuse all other hosts. A join opens it until that has failed.
     pub(crate) fn is_closed(&self, settings: &Settings, node: &Node) -> bool {
-        self.admission.is_closed(settings, node)
-    }
-
-    fn join(&mut self, purpose: JoinPurpose, texts: &[Text], replay: bool, cx: &mut Cx<'_>) {
-        if !texts.is_empty() {
-            self.admission.on_join();
-        }
-        self.joins.begin(purpose, texts, replay, cx);
+        self.admission.is_closed(settings, node) && !self.joins.is_running()
     }
 
     /// Refuses a change of the enrollment that another one, or the agent's exit, could overtake.
