@@ -65,6 +65,11 @@ impl Host {
         self.agent = start(command, self.runtime, &self.ip, &self.dir);
     }
 
+    /// Starts the agent again after it has exited.
+    pub(crate) fn start(&mut self) {
+        self.agent = start(Kind::from(self.runtime).command(), self.runtime, &self.ip, &self.dir);
+    }
+
     /// Sends a request such as `GET /v1/services`, with the token if it needs one.
     pub(crate) fn http(&self, request: &str, body: &str) -> (u16, String) {
         http(&format!("{}:7380", self.ip), request, if request.starts_with("GET") { "" } else { TOKEN }, body)

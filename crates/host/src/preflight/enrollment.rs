@@ -2,6 +2,7 @@
 //!
 //! Invariant: no file is created or changed.
 
+use super::lints::is_called_serf;
 use crate::fs::files;
 use crate::fs::snapshot::Snapshot;
 use std::path::{Path, PathBuf};
@@ -39,6 +40,9 @@ impl Resolved {
             (_, true, true) => (enrollment.keyring, enrollment.new_key) = (KeyringOrigin::Found, None),
             (KeyringOrigin::Discarded, ..) if has_keyring || file.encrypt_key.is_some() => {
                 enrollment.keyring = KeyringOrigin::Configured;
+            }
+            (KeyringOrigin::Configured, false, true) if has_copied_keyring(file) => {
+                enrollment.keyring = KeyringOrigin::Created;
             }
             (KeyringOrigin::Created | KeyringOrigin::Found, false, false) if file.encrypt_key.is_none() => {
                 return Err(format!(
@@ -127,6 +131,15 @@ pub(crate) fn stored(file: &File) -> Result<Enrollment, String> {
     Enrollment::decode(&files::read_existing(&path)?).filter(is_valid).ok_or_else(|| {
         format!("{} is damaged: delete it, and set join_token_file to a current token", path.display())
     })
+}
+
+/// Whether a member that has only `encrypt_key` has been given another one's keyring, as after it has missed a rotation.
+fn has_copied_keyring(file: &File) -> bool {
+    let has_only_key = file.keyring_file.is_none() && file.encrypt_key.is_some();
+    has_only_key
+        && !is_called_serf()
+        && keyring_path(file).is_some_and(|path| path.exists())
+        && has_joined(file)
 }
 
 fn may_exist(path: &Path) -> bool {

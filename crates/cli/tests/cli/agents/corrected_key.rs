@@ -10,6 +10,7 @@ agent_tests! {
     corrected_key_counts_only_until_the_first_join,
     keyring_of_a_lone_host_wins_after_a_rotation_or_init,
     rotation_keeps_the_old_key_for_a_stopped_agent,
+    copied_keyring_brings_back_a_host_that_has_missed_its_first_rotation,
 }
 
 const RIGHT: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
@@ -88,6 +89,24 @@ fn rotation_keeps_the_old_key_for_a_stopped_agent(runtime: Runtime) {
     succeeds(&member, "force-leave -prune corrected8");
     first("the rotation finishes", || villein(&member, "keys -rotate"), |printed| printed.status == Some(0));
     assert!(!succeeds(&member, "keys -list").contains(RIGHT));
+}
+
+fn copied_keyring_brings_back_a_host_that_has_missed_its_first_rotation(runtime: Runtime) {
+    let [member, mut missed] = [9, 10].map(|number| {
+        let ip = runtime.here(&format!("127.68.41.{number}"));
+        Host::new(&format!("corrected{number}"), &ip, runtime, |_| json!({"encrypt_key": RIGHT}))
+    });
+    let join = format!("join {}", member.ip);
+    succeeds(&missed, &join);
+    missed.agent.signal("INT");
+    missed.agent.wait();
+    succeeds(&member, "wait -status=left");
+    succeeds(&member, "keys -rotate -ignore-failed");
+
+    fs::copy(member.dir.path("keyring.json"), missed.dir.path("keyring.json"))
+        .expect("the rotation has written it");
+    missed.start();
+    succeeds(&missed, &join);
 }
 
 fn doctor_on_a_seed_with_a_wrong_key_names_the_setting(runtime: Runtime) {
