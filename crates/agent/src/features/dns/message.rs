@@ -112,11 +112,14 @@ impl<'a> Question<'a> {
             return None;
         }
         let head = Question { id, flags: flags & REPEATED, ..Question::default() };
-        if flags & OPCODE != 0 {
-            return Some(Question { fault: Some(Outcome::Unsupported), ..head });
-        }
         let mut question = Question { id, flags: head.flags, ..Question::default() };
-        if question.read_sections(counts, rest).is_none() {
+        let is_valid = question.read_sections(counts, rest).is_some();
+        if flags & OPCODE != 0 {
+            // Without an OPT record, the sender would conclude that EDNS is what is unsupported (RFC 6891 6.1.1).
+            let edns = question.edns.filter(|_| is_valid);
+            return Some(Question { fault: Some(Outcome::Unsupported), edns, ..head });
+        }
+        if !is_valid {
             return Some(Question { fault: Some(Outcome::Malformed), ..head });
         }
         if question.edns.is_some_and(|edns| edns.version > 0) {

@@ -258,6 +258,8 @@ fn malformed_query_gets_an_error_code_or_no_answer() {
     let mut class = asked("web1.cluster.internal", kind::A, None);
     *class.last_mut().expect("it is not empty") = 3;
     assert_eq!(outcome(&class), Some(5));
+    let unsupported = answer_to(&changed(2, 0x28), Some(&mut index));
+    assert_eq!(unsupported[10..15], [0, 1, 0, 0, 41], "it has an OPT record, as its query has");
     // The upper bits of "unknown version" are in the OPT record.
     let version = good.len() - 5;
     let resolved = answer_to(&changed(version, 1), Some(&mut index));
