@@ -1,7 +1,8 @@
 //! The requests to Docker's Engine API, and the parts of its responses that are read.
 //!
 //! Requests are HTTP/1.0, so a body ends with its connection and has no chunks. Paths have the version that the daemon
-//! names, because each refuses those that it finds too old. These fields are the same since API 1.24.
+//! names, because each refuses those that it finds too old. These fields are the same since API 1.24, except for the
+//! descriptors, which only Docker's containerd image store has.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,11 @@ pub(super) enum Query {
     List,
     Container(String),
     Image(String),
+    /// The image that now has the name under which a container was created, for the container's platform.
+    ImageByName {
+        name: String,
+        platform: Platform,
+    },
     /// Podman's own inspection, which says whether a container was stopped.
     Libpod(String),
 }
@@ -69,6 +75,10 @@ impl Query {
             Query::List => format!("{prefix}/containers/json?all=1"),
             Query::Container(id) => format!("{prefix}/containers/{}/json", encoded(id)),
             Query::Image(id) => format!("{prefix}/images/{}/json", encoded(id)),
+            Query::ImageByName { name, platform } => {
+                let platform = serde_json::to_string(platform).expect("it has only strings");
+                format!("{prefix}/images/{}/json?platform={}", encoded(name), encoded(&platform))
+            }
         };
         format!("GET {path} HTTP/1.0\r\nHost: docker\r\nUser-Agent: villein\r\n\r\n")
     }
@@ -116,11 +126,12 @@ fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
 
 /// Declares objects of the API. Any field may be missing or `null`.
 macro_rules! objects {
-    ($($(#[doc = $doc:literal])* $name:ident { $($field:ident: $type:ty = $key:literal,)+ })+) => {$(
+    ($($(#[doc = $doc:literal])* $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty = $key:literal,)+ })+) => {$(
         $(#[doc = $doc])*
         #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
         #[serde(default)]
         pub(in crate::features::instances) struct $name {$(
+            $(#[$attribute])*
             #[serde(rename = $key, deserialize_with = "nullable")]
             pub(super) $field: $type,
         )+}
@@ -149,6 +160,16 @@ objects! {
         config: Config = "Config",
         host_config: HostConfig = "HostConfig",
         network: Network = "NetworkSettings",
+        manifest: Descriptor = "ImageManifestDescriptor",
+    }
+    Descriptor {
+        digest: String = "digest",
+        platform: Platform = "platform",
+    }
+    Platform {
+        os: String = "os",
+        architecture: String = "architecture",
+        variant: String = "variant",
     }
     State {
         status: String = "Status",
@@ -162,6 +183,8 @@ objects! {
         status: String = "Status",
     }
     Config {
+        #[serde(skip_serializing)]
+        image_name: String = "Image",
         labels: BTreeMap<String, String> = "Labels",
         env: Vec<String> = "Env",
         stop_signal: String = "StopSignal",
@@ -185,6 +208,7 @@ objects! {
     /// `GET /images/ID/json`.
     Image {
         config: Config = "Config",
+        manifest: Descriptor = "Descriptor",
     }
     /// A line of `GET /events`.
     Event {

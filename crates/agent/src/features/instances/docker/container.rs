@@ -171,7 +171,7 @@ impl Container {
         }
     }
 
-    pub(super) fn on_event(&mut self, event: &Event, now: Instant) {
+    pub(super) fn on_event(&mut self, event: &Event, is_podman: bool, now: Instant) {
         self.on_past_event(event);
         match &*event.action {
             "start" => {
@@ -180,7 +180,12 @@ impl Container {
                 (self.is_stopped, self.signaled_until, self.is_watched) = (false, None, true);
             }
             "stop" => self.is_stopped = true,
-            "die" => (self.has_died, self.has_succeeded) = (true, event.actor.attributes.exit_code == "0"),
+            "die" => {
+                // Podman has no event for a stop, and may remove the container before it can be inspected.
+                let status = event.actor.attributes.exit_code.parse();
+                self.has_succeeded = status == Ok(0) || is_podman && status == Ok(128 + SIGTERM);
+                self.has_died = true;
+            }
             "kill" => {
                 let signal = signal_number(&event.actor.attributes.signal);
                 if [SIGTERM, SIGKILL, self.stop_signal].contains(&signal) && signal > 0 {

@@ -46,6 +46,8 @@ pub(super) struct Engine {
     inspected: Option<(String, Details)>,
     /// Whether Podman has yet to say if that one was stopped.
     lacks_stop_reason: bool,
+    /// Whether its image has yet to be looked for under its name, should it be gone.
+    may_find_image: bool,
     next_round: Instant,
     /// Whether all of its containers have been read once.
     pub(super) is_read: bool,
@@ -217,7 +219,8 @@ impl Engine {
                 self.forget(&event.actor.id);
                 self.removed.push(Removal::Container(fingerprint(&event.actor.id)));
             } else {
-                self.containers.entry(event.actor.id.clone()).or_default().on_event(&event, cx.clock.now);
+                let container = self.containers.entry(event.actor.id.clone()).or_default();
+                container.on_event(&event, self.daemon.podman.is_some(), cx.clock.now);
             }
             self.has_changed = true;
         }
@@ -314,6 +317,7 @@ impl Engine {
                 let has_failed =
                     self.inspected.as_ref().is_some_and(|(_, Details { state, .. })| state.exit_code != 0);
                 self.lacks_stop_reason = self.daemon.podman.is_some() && has_failed;
+                self.may_find_image = true;
                 if self.inspected.is_none() {
                     self.forget(&id);
                     self.queue.pop();
@@ -327,6 +331,7 @@ impl Engine {
                 })?;
                 self.images.insert(id, image.map(|image| labels::relevant(image.config)));
             }
+            Query::ImageByName { .. } => self.on_image_by_name(bytes),
             Query::Libpod(_) => {
                 self.lacks_stop_reason = false;
                 let answer = api::decode::<LibpodDetails>(bytes).ok().flatten();
@@ -352,6 +357,17 @@ impl Engine {
             }
         }
         Ok(())
+    }
+
+    /// A build without changes gives an image a new ID, and Docker's containerd store deletes the old one. The manifest covers
+    /// the labels, so an image with the container's manifest has those that the container has inherited.
+    fn on_image_by_name(&mut self, bytes: &[u8]) {
+        self.may_find_image = false;
+        if let (Some((_, details)), Ok(Some(image))) = (&self.inspected, api::decode::<Image>(bytes))
+            && image.manifest.digest == details.manifest.digest
+        {
+            self.images.insert(details.image.clone(), Some(labels::relevant(image.config)));
+        }
     }
 
     fn on_list(&mut self, list: &[Summary], now: Instant) {
@@ -396,8 +412,17 @@ impl Engine {
         if self.lacks_stop_reason {
             return Some(Query::Libpod(id.clone()));
         }
-        (!self.trusts_images && !self.images.contains_key(&details.image))
-            .then(|| Query::Image(details.image.clone()))
+        match self.images.get(&details.image) {
+            _ if self.trusts_images => None,
+            None => Some(Query::Image(details.image.clone())),
+            Some(None) if self.may_find_image && !details.manifest.digest.is_empty() => {
+                Some(Query::ImageByName {
+                    name: details.config.image_name.clone(),
+                    platform: details.manifest.platform.clone(),
+                })
+            }
+            Some(_) => None,
+        }
     }
 
     fn inspect_next(&mut self, cx: &mut Cx<'_>) {

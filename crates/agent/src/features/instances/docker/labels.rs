@@ -438,6 +438,7 @@ pub(super) fn relevant(mut image: Config) -> Config {
     };
     image.labels.retain(|name, _| is_read(name));
     image.exposed.clear();
+    image.image_name.clear();
     image.env.retain(is_read);
     image
 }

@@ -19,6 +19,8 @@ struct Site {
     /// The results of inspections, by the ID of the container, which is also its name.
     containers: BTreeMap<String, Value>,
     image: Value,
+    /// The image that has the name `shop`.
+    named_image: Value,
     is_up: bool,
     ping_header: &'static str,
     is_stopped_by_user: bool,
@@ -59,6 +61,7 @@ impl Site {
             host: Host::start(json, "1", None),
             containers,
             image,
+            named_image: Value::Null,
             is_up: true,
             ping_header: "",
             is_stopped_by_user: false,
@@ -117,6 +120,9 @@ impl Site {
                 }
                 ["containers", "json", _] => Some(self.containers.iter().map(summary).collect()),
                 ["containers", name, "json"] => self.containers.get(name).cloned(),
+                ["images", "shop", "json", _] => {
+                    Some(self.named_image.clone()).filter(|image| !image.is_null())
+                }
                 _ => Some(self.image.clone()).filter(|image| !image.is_null()),
             };
             let response = body.map_or("HTTP/1.0 404 Not Found\r\n\r\n".to_owned(), |body| {
@@ -178,6 +184,13 @@ impl Site {
             self.pass(u64::from(action == "up"));
         }
         self.shown()
+    }
+
+    fn has_retired(&self) -> bool {
+        let markers = self.host.test.effects.iter().rev().find_map(|effect| {
+            if let Effect::Announce(ListPart::Retired(all)) = effect { Some(all.len()) } else { None }
+        });
+        markers == Some(1)
     }
 
     fn shown(&self) -> String {
@@ -488,6 +501,44 @@ fn image_labels_are_remembered_after_the_image_is_removed() {
 }
 
 #[test]
+fn image_with_the_same_name_and_manifest_stands_in_for_a_removed_one() {
+    // The inherited label names a port that is not published, so it shows whether the image's labels are known.
+    let mut container = running("a", "villein.service=web villein.port=81", "80=0.0.0.0:9000");
+    container["Config"]["Image"] = json!("shop");
+    container["ImageManifestDescriptor"] = json!({"digest": "sha256:a"});
+
+    for (digest, expected) in
+        [("sha256:a", "web:a 9000 Running"), ("sha256:b", "container a: its image was removed")]
+    {
+        let mut site = Site::new(ON, [container.clone()], "");
+        site.named_image =
+            json!({"Descriptor": {"digest": digest}, "Config": {"Labels": labels("villein.port=81")}});
+        site.image = Value::Null;
+        site.host.file = None;
+
+        let shown = site.run("agent:1");
+        assert!(shown.starts_with(expected), "{digest}: {shown}");
+    }
+}
+
+#[test]
+fn container_that_podman_removes_after_sigterm_has_been_stopped() {
+    const PODMAN: &str = "Libpod-Api-Version: 5.8.6\r\n";
+    for (version, status, is_retired) in [(PODMAN, 143, true), (PODMAN, 137, false), ("", 143, false)] {
+        let mut site = Site { ping_header: version, ..Site::web() };
+        site.run("auto-remove agent:1");
+
+        // It is gone before the agent has read either event.
+        let (stream, now) = (site.stream.expect("it is open"), site.host.test.clock.unix_seconds);
+        site.containers.clear();
+        site.send_event(stream, &format!("die:{status}"), now + 5);
+        site.send_event(stream, "remove", now + 5);
+        site.pass(1);
+        assert_eq!(site.has_retired(), is_retired, "{version} {status}");
+    }
+}
+
+#[test]
 fn any_stop_signal_takes_a_container_out_of_service() {
     for (name, number) in [("SIGPWR", 30), ("quit", 3), ("SIGRTMIN+3", 37), ("RTMAX-1", 63), ("6", 6)] {
         let mut container = running("a", "villein.service=web", "80=0.0.0.0:9000");
@@ -551,10 +602,7 @@ fn service_is_retired_only_if_its_container_has_ended_on_purpose() {
     ] {
         let mut site = Site::web();
         site.run(steps);
-        let markers = site.host.test.effects.iter().rev().find_map(|effect| {
-            if let Effect::Announce(ListPart::Retired(all)) = effect { Some(all.len()) } else { None }
-        });
-        assert_eq!(markers == Some(1), is_retired, "{steps}");
+        assert_eq!(site.has_retired(), is_retired, "{steps}");
     }
 }
 
