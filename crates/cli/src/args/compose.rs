@@ -30,7 +30,7 @@ pub(crate) struct ComposeArgs {
     /// Profile to enable, as for docker compose. May be repeated
     #[arg(long = "profile", text = "NAME")]
     pub(crate) profiles: Vec<Text>,
-    /// For publish: publish the ports even if the cluster's address is public
+    /// Publish the ports even if the cluster's address is public; recreate a container even if it could not be restored
     #[arg(long, switch = false)]
     pub(crate) force: bool,
     /// Time to wait for the project's lock, for a restarting agent, for a job, and for new containers to become healthy [default: 2m]

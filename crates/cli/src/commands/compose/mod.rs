@@ -14,6 +14,7 @@ mod files;
 mod forced;
 mod instance;
 mod interruption;
+mod old_images;
 mod orphans;
 mod plan;
 mod planner;
@@ -47,7 +48,6 @@ pub(crate) fn run(args: &ComposeArgs, out: &mut impl Write) -> Outcome {
         }
         Some(("publish", [])) => return publish::run(args, out),
         Some(("publish", _)) => "compose publish takes no services: it covers the whole project",
-        Some(("rollout", _)) if args.force => "-force applies only to compose publish",
         Some(("rollout", _)) if args.grace_ns < 0 => "-grace cannot be negative",
         Some(("rollout", services)) => return rollout::run(args, services, out),
         _ => "compose takes an action: publish or rollout",

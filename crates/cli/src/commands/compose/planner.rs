@@ -16,6 +16,7 @@ use super::container::Container;
 use super::definition::Definition;
 use super::files::{Files, SEPARATE};
 use super::instance::LocalInstance;
+use super::old_images::OldImages;
 use super::plan::Plan;
 use super::project::Project;
 use super::{dependents, docker};
@@ -29,6 +30,7 @@ pub(super) struct Planner<'a, 'b> {
     pub(super) definition: &'a Definition,
     pub(super) project: &'b Project<'a>,
     pub(super) agent: &'b Agent<'a>,
+    pub(super) old_images: &'b OldImages,
     pub(super) files: Files,
     pub(super) catalog: Catalog,
     /// The containers of the project, and the running ones of the whole host.
@@ -211,7 +213,8 @@ impl<'a> Planner<'a, '_> {
         let are_all_outdated = is_forced || follows || !dry_run.changed.is_empty();
 
         let is_current = |one: &Container| {
-            let is_kept = one.status() != "running" || dry_run.kept.contains(one.name());
+            let is_kept = one.status() != "running"
+                || dry_run.kept.contains(one.name()) && !self.is_hidden(one, &preview);
             is_kept && !are_all_outdated && !one.is_superseded && !dry_run.recreated.contains(one.name())
         };
         let is_outdated = !own.iter().all(is_current);
@@ -238,6 +241,14 @@ impl<'a> Planner<'a, '_> {
         })
     }
 
+    /// Whether a running container is not announced because its image is gone, and with it the knowledge of which labels are
+    /// its own. Compose sees no reason to replace it.
+    fn is_hidden(&self, container: &Container, preview: &Preview) -> bool {
+        is_reachable(preview)
+            && self.instances(std::slice::from_ref(container)).is_empty()
+            && docker::image(&container.image).is_null()
+    }
+
     /// Pulls or builds the image of a service where `up` would, unless it is among the `fetched` ones.
     fn fetch_image(&self, user: &'a str, fetched: &mut BTreeSet<&'a str>) -> Outcome {
         let name = self.definition.source_of_image(user);
@@ -261,6 +272,7 @@ impl<'a> Planner<'a, '_> {
             }
         }
         if self.is_rebuilt(user) || service.build.is_some() && is_missing() {
+            self.old_images.keep(&self.definition.image_of(name), &self.containers)?;
             self.project.compose(&["build", "--", name])?;
         }
         Ok(())
@@ -321,6 +333,7 @@ impl<'a> Planner<'a, '_> {
         if service.stops_first() || !exclusive.is_empty() && self.may_recreate(step.name) {
             step.action = Action::Recreate;
             step.notes.extend(self.gap(step));
+            step.refusals.extend(self.irreversible(&step.plan.old));
         } else if !exclusive.is_empty() {
             if step.refusals.is_empty() {
                 exclusive.push(format!(
@@ -329,6 +342,16 @@ impl<'a> Planner<'a, '_> {
             }
             step.refusals.extend(exclusive);
         }
+    }
+
+    /// Compose removes a container that it recreates, so a rollback has to create that again from its image.
+    fn irreversible(&self, old: &[Container]) -> Option<String> {
+        let lost = old.iter().find(|one| !self.args.force && docker::image(&one.image).is_null())?;
+        Some(format!(
+            "the image of {} is gone, so it could not be restored if the new one fails: pass -force. \
+             To keep the image next time, build with 'villein compose rollout -build'",
+            lost.name()
+        ))
     }
 
     /// A container loses a namespace that it has joined with its owner, and may be what serves the owner's ports.

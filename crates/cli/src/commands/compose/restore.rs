@@ -44,6 +44,10 @@ fn request(old: &Container, has_tag_moved: bool) -> Value {
     if host["NetworkMode"].as_str().is_some_and(|mode| mode.starts_with("container:")) {
         request["Hostname"] = Value::Null;
     }
+    // Podman reports 0 if it is unset, and cgroup v2 has no such setting. Compose never asks for 0.
+    if host["MemorySwappiness"] == 0 {
+        host["MemorySwappiness"] = Value::Null;
+    }
     // An anonymous volume would start empty.
     let mut mounts = host["Mounts"].as_array().cloned().unwrap_or_default();
     let binds = old.host_config["Binds"].as_array().into_iter().flatten();
@@ -58,4 +62,18 @@ fn request(old: &Container, has_tag_moved: bool) -> Value {
     host["Mounts"] = mounts.into();
     request["HostConfig"] = host;
     request
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn swappiness_is_restored_only_if_it_was_set() {
+        for (inspected, expected) in [(0, Value::Null), (10, json!(10))] {
+            let old = json!({"Config": {}, "HostConfig": {"MemorySwappiness": inspected}});
+            let old: Container = serde_json::from_value(old).expect("it is a container");
+            assert_eq!(request(&old, false)["HostConfig"]["MemorySwappiness"], expected);
+        }
+    }
 }

@@ -17,6 +17,7 @@ use super::container::{Container, listed};
 use super::definition::Definition;
 use super::instance::LocalInstance;
 use super::interruption::{Interruption, Output};
+use super::old_images::OldImages;
 use super::orphans::Orphans;
 use super::planner::{Action, Planner, Step};
 use super::project::Project;
@@ -90,12 +91,14 @@ pub(super) fn run(args: &ComposeArgs, named: &[String], out: &mut impl Write) ->
     warnings.print(&project, &containers)?;
 
     let (files, catalog) = (project.files()?, agent.catalog()?);
+    let old_images = &OldImages::of(&definition.name);
     let planner = Planner {
         args,
         named,
         definition,
         project: &project,
         agent: &agent,
+        old_images,
         files,
         catalog,
         containers,
@@ -471,7 +474,8 @@ impl<W: Write> Rollout<'_, W> {
             // Compose also copies secrets into them, and runs hooks. But it may fail for the same reason as before.
             let started = self.project.up(name, all.len(), &["--no-recreate"]);
             all.retain(|one| down.iter().any(|old| old.name() == one.name()));
-            started.or_else(|_| docker::apply("start", &all))?;
+            // The second attempt may only fail because of the first.
+            started.or_else(|first| docker::apply("start", &all).map_err(|_| first))?;
             self.wait(&all, if step.is_announced { CHECKED } else { Goal::Ready }, self.args.timeout())?;
         }
         if has_drained { self.drain(&plan.old, true) } else { Ok(()) }

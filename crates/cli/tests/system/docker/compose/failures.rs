@@ -74,6 +74,35 @@ fn failed_recreation_restores_the_old_container_across_a_restart_of_the_agent() 
     host.awaits("villein status");
 }
 
+/// Only the containerd image store deletes the old image in a build. With the classic one, this tests the tag.
+#[test]
+fn failed_build_in_place_restores_the_old_image_and_a_later_rollout_removes_its_tag() {
+    let Some((mut images, host)) = host(52) else { return };
+    let image = format!("{}:built", images.name);
+    let web = json!({"image": image, "build": ".", "volumes": ["/data"]});
+    write_project(&host, &images, json!({"services": {"web": web}}));
+    let base = images.plain().to_owned();
+    let release = |line: &str| host.write("srv/shop/Dockerfile", &format!("FROM {base}\n{line}\n"));
+    let tags =
+        || host.exits(0, &format!("docker image ls -q 'villein-rollback:{}.*'", host.name)).lines().count();
+    images.adopt([image]);
+
+    release("ENV RELEASE=1");
+    host.set("V=1");
+    host.exits(0, "docker compose up -d --build && docker compose exec -T web touch /data/kept");
+    host.awaits("villein services web");
+
+    release(r#"CMD ["test", "1", "=", "2"]"#);
+    host.exits(1, "villein compose rollout -grace=0s -recreate -build");
+    host.exits(0, "docker compose exec -T web sh -c 'test $RELEASE = 1 -a -e /data/kept'");
+    assert_eq!(tags(), 1, "the restored container still needs its image");
+
+    release("ENV RELEASE=3");
+    host.exits(0, "villein compose rollout -grace=0s -recreate -build");
+    host.exits(0, "docker compose exec -T web sh -c 'test $RELEASE = 3 -a -e /data/kept'");
+    assert_eq!(tags(), 0);
+}
+
 /// Starts a rollout in a process group of its own, as a terminal does, and waits for these words.
 fn rollout_in_terminal(host: &Host, flags: &str, words: &str) -> Agent {
     let mut command =
