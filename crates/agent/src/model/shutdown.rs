@@ -25,10 +25,14 @@ pub(crate) struct Departure {
     pub(crate) spares_others: bool,
 }
 
-/// Question to systemd: how it ends the service, and which jobs it has.
+/// Question to systemd: how it ends the service, and which jobs it has. It prints both or nothing.
+///
+/// Without root, `systemctl` needs D-Bus, which a host may lack and which stops during a shutdown. So the package's unit asks
+/// as root before it sends the signal, and leaves the answer in a file.
 pub(crate) fn question(Service { unit, is_of_user }: &Service) -> Program {
-    const SCRIPT: &str = "systemctl \"$0\" show --property=KillMode -- \"$1\"
-exec systemctl \"$0\" list-jobs --no-legend --full";
+    const SCRIPT: &str = r#"[ "$0" = --system ] && [ -s "/run/$1.jobs" ] && exec cat "/run/$1.jobs"
+mode=$(systemctl "$0" show --property=KillMode -- "$1") && jobs=$(systemctl "$0" list-jobs --no-legend --full) &&
+printf '%s\n%s\n' "$mode" "$jobs""#;
     let manager = if *is_of_user { "--user" } else { "--system" };
     let words = ["/bin/sh", "-c", SCRIPT, manager, unit].map(|word| word.as_bytes().to_vec());
     Program { words: words.into(), user: None, env: Vec::new(), prints: false, stdin: [].into() }
@@ -47,6 +51,8 @@ pub(crate) fn decide(signal: Signal, leaves: bool, surroundings: &ProcessEnv, an
     let jobs: Vec<(&str, &str, &str)> = jobs.collect();
     let own = jobs.iter().find(|(of, ..)| Some(*of) == unit);
     let ending = match own {
+        // The others expect a host back after a shutdown, and report it if it stays away. After a stop, nobody would.
+        _ if unit.is_some() && answer.is_empty() => Ending::Shutdown,
         _ if jobs.iter().any(|(of, kind, _)| (*of, *kind) == ("shutdown.target", "start")) => {
             Ending::Shutdown
         }
@@ -101,7 +107,7 @@ mod tests {
             ("KillMode=control-group\n154 villein.service restart running\n", Ending::Restart, false),
             ("KillMode=none\n154 villein.service restart running\n", Ending::Restart, true),
             (POWER_OFF, Ending::Shutdown, true),
-            ("", Ending::Stop, false),
+            ("", Ending::Shutdown, false),
         ];
         for (answer, ending, spares_others) in cases {
             let decided = decide(Signal::Interrupt, true, &service(false), answer);

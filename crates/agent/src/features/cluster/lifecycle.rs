@@ -247,6 +247,13 @@ impl Lifecycle {
     }
 
     fn decide(&mut self, signal: Signal, leaves: bool, answer: &str, cx: &mut Cx<'_>) {
+        if cx.settings.process_env.service.is_some() && answer.is_empty() {
+            cx.log(
+                Level::Warn,
+                "agent",
+                "systemd has not said why the agent stops, so it assumes a shutdown",
+            );
+        }
         let departure = shutdown::decide(signal, leaves, &cx.settings.process_env, answer);
         self.depart(departure, leaves, None, cx);
     }

@@ -228,6 +228,24 @@ fn mounted_catalog_socket_survives_a_stop() {
     }
 }
 
+/// The host has no D-Bus, over which alone an unprivileged agent could ask systemd.
+#[test]
+fn hardened_agent_learns_why_it_is_stopped() {
+    let Some(host) = Host::boot("reasons") else { return };
+    host.configure(r#"{"bind": "127.0.0.1"}"#);
+    harden(&host, "");
+
+    for (action, leaves) in [("restart", false), ("stop", true)] {
+        expect(&host, 0, &format!("systemctl start villein && systemctl {action} villein"));
+        let log = || expect(&host, 0, "journalctl --output=cat --unit=villein");
+        wait_until("the journal has the end", || log().contains("Stopped villein.service"), log);
+
+        assert!(!log().contains("assumes a shutdown"), "{}", log());
+        wait_until("only a stop is a leave", || log().contains("EventMemberLeave") == leaves, log);
+    }
+    expect(&host, 1, "test -e /run/villein.service.jobs");
+}
+
 #[test]
 fn hardened_unit_keeps_its_runtime_directory_visible() {
     let Some(host) = Host::boot("hardened") else { return };

@@ -122,7 +122,7 @@ impl SiteWorld<'_> {
         } else {
             // The only other program is the question to systemd.
             let host = &self.hosts[id.index()];
-            let job = match host.ending.map_or("", |ending| ending.job) {
+            let job = match host.ending.map_or("No jobs running.", |ending| ending.job) {
                 RESTART if host.provision.is_some() || host.settings.is_some() => PACKAGED_RESTART,
                 job => job,
             };
