@@ -10,6 +10,7 @@ mod cpu;
 mod lint;
 mod simulations;
 mod summary;
+mod unstable;
 
 use crate::cargo::{self, OPTIMISED, Skips};
 use crate::deny::{self, Advisories};
@@ -52,20 +53,25 @@ const DEFAULT_LANES: [Lane; 7] = [
     Lane::new("system", 1_050, "the system tests that need no earlier release; includes dist"),
 ];
 
-const ADDITIONS: [Lane; 8] = [
+const ADDITIONS: [Lane; 9] = [
     Lane::new("optimised", 2_000, "the packages as they ship; they replace those of dist"),
     Lane::new("releases", 600, "the binary of the latest release"),
     Lane::new("worlds", 2_400, "all random worlds, a larger fleet, and the search with three faults"),
     Lane::new("budgets", 120, "the instruction budgets; needs valgrind, and includes optimised"),
     Lane::new("packages", 180, "the system tests of the packages and the image; includes optimised"),
     Lane::new("upgrade", 300, "the system tests of the area `upgrade`; includes releases"),
+    Lane::new(
+        "unstable",
+        600,
+        "the system tests of the examples, Compose and the units, with Debian unstable",
+    ),
     Lane::new("book", 30, "the manual as a web site; needs mdBook"),
     Lane::new("advisories", 30, "the security advisories of all dependencies; needs their database"),
 ];
 
 /// Each lane that others include, with those others.
 const INCLUDED: [(&str, &[&str]); 4] = [
-    ("build", &["sim", "test", "slow", "system", "worlds", "budgets", "packages", "upgrade"]),
+    ("build", &["sim", "test", "slow", "system", "worlds", "budgets", "packages", "upgrade", "unstable"]),
     ("dist", &["system"]),
     ("optimised", &["budgets", "packages"]),
     ("releases", &["upgrade"]),
@@ -97,6 +103,7 @@ pub(crate) fn run(names: &[&str]) -> Result<(), String> {
         ci.test_lane("budgets", budgets);
         ci.test_lane("packages", || tiers::run("system", &tiers::WITH_DIST));
         ci.test_lane("upgrade", || tiers::run("system", &[tiers::WITH_RELEASE]));
+        ci.test_lane("unstable", unstable::run);
         ci.test_lane("book", book::build);
         ci.lane("advisories", advisories);
     }
@@ -105,11 +112,12 @@ pub(crate) fn run(names: &[&str]) -> Result<(), String> {
     if ci.has_failed() { Err(format!("CI has failed{}", ci.errors)) } else { Ok(()) }
 }
 
-/// Runs a lane in the process that [`Ci::beside`] has started for it.
+/// Runs a lane in the process that [`Ci::beside`] or the lane itself has started for it.
 pub(crate) fn run_background(lane: &str) -> bool {
     match lane {
         "install" => cargo::succeeds(&mut Command::new(crate::root().join(".ci/install"))),
         "optimised" => crate::report(dist::dist()),
+        "unstable" => crate::report(unstable::run_inside()),
         "sim" => simulations::run_default(),
         _ => crate::report(Err(format!("the lane '{lane}' does not run in the background"))),
     }
@@ -290,6 +298,7 @@ mod tests {
                 "budgets",
                 "packages",
                 "upgrade",
+                "unstable",
                 "book",
                 "advisories"
             ]

@@ -92,13 +92,21 @@ pub(crate) fn run(tier: &str, paths: &[&str]) -> Result<(), String> {
         println!("There are no {tier} tests.");
         return Ok(());
     }
+    run_listed(tier, &list(tier)?, paths)
+}
 
+/// Builds the tests of the targets named `tier`, and lists them with their binaries.
+pub(crate) fn list(tier: &str) -> Result<String, String> {
     let target = ["test", "--workspace", "--test", tier, OPTIMISED, runner::NAME_BINARIES];
-    let listing = cargo::output(&[&target[..], &["--", "--list", "--format=terse"]].concat())?;
+    cargo::output(&[&target[..], &["--", "--list", "--format=terse"]].concat())
+}
+
+/// Runs the tests of such a listing that are below `paths`. It needs no toolchain.
+pub(crate) fn run_listed(tier: &str, listing: &str, paths: &[&str]) -> Result<(), String> {
     if tier == "system" {
-        schedule::check(&select(&listing, &[])?)?;
+        schedule::check(&select(listing, &[])?)?;
     }
-    let names = select(&listing, paths)?;
+    let names = select(listing, paths)?;
 
     let needs_dist = |test: &&str| WITH_DIST.iter().any(|path| is_below(test, path));
     if names.iter().any(needs_dist) && !crate::dist::binary().exists() {
@@ -107,7 +115,7 @@ pub(crate) fn run(tier: &str, paths: &[&str]) -> Result<(), String> {
         );
     }
 
-    let mut tests = runner::parse(&listing);
+    let mut tests = runner::parse(listing);
     tests.retain(|test| names.contains(&test.name));
     runner::run(tier, tests)
 }
