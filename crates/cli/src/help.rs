@@ -232,8 +232,8 @@ If the lease ends, COMMAND and its children get SIGTERM, then SIGKILL if they do
 not exit in time. -fence, -stop and -check are run by /bin/sh.
 
 Exits with the status of COMMAND, or 128 plus the number of the signal that
-killed it, but never with 0 if the lease was lost. With -try or -timeout, exits
-with 75 if the lock is not available.
+killed it, but never with 0 if the lease was lost while COMMAND ran. With -try
+or -timeout, exits with 75 if the lock is not available.
 
 To run a nightly job on only one host, put this line into /etc/cron.d on each:
   0 3 * * * root villein lock -try -quiet -at-least=1m backup -- /opt/backup.sh";
