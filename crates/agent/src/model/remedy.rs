@@ -222,7 +222,7 @@ remedies! {
     probed_mysql() = "remove \"probe_backends\" from the file's entry, and run 'villein reload'; 'mysqladmin flush-hosts' on the server lifts a ban";
     file_warning() = "correct the member's name or tags (see 'villein members'), or change the file's entry or template and run 'villein reload'";
     failed_handler() = "read its output with 'journalctl -u villein' on that host";
-    dropped_events() = "send the lost events again; make the handler faster, or give it a higher 'concurrency' or 'queue'";
+    dropped_events() = "send the lost events again with 'villein event'; make the handler faster, or give it a higher 'concurrency' or 'queue'";
     readable_secret(path) = "run 'chmod o-rwx {path}'; if untrusted users may have read it, replace the key with 'villein keys -rotate', and replace the tokens";
     slow_handler() = "find its process with 'systemctl status villein', kill it if it is hung, and set a 'timeout' for the handler";
 

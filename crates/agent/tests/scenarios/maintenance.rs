@@ -7,11 +7,14 @@ use serde_json::json;
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::drain::AwaitDrain;
-use villein_rpc::request::{Drain, ForceLeave, TagChange};
+use villein_rpc::request::{Drain, ForceLeave, Lock, TagChange};
 use villein_rpc::response::Finding;
 use villein_rpc::voters::{ChangeVoters, Margin, MarginFor, Voters, VotersChanged, intent};
 
 const LOG: &str = "/s.store/log";
+
+/// Connection of a duty's guard.
+const GUARD: u64 = 9;
 
 fn hosts(count: usize) -> Cluster {
     initialized(&vec![json!({}); count])
@@ -73,11 +76,19 @@ fn first_drain_is_quick_and_the_second_waits_for_the_handover() {
     assert_eq!(seats(&mut cluster, 2), "n3 n4 n5");
 }
 
-/// Four hosts, whose duty has the default `ends_in` of a `stop` command. That lengthens every change of voters.
+/// Four hosts. The first holds a lease with the default `ends_in` of a `stop` command, which lengthens every change of voters.
 fn hosts_with_a_slow_duty() -> Cluster {
-    let duty = json!({"name": "db", "start": "start", "stop": "stop"});
-    let mut cluster = initialized(&vec![json!({"duties": [duty]}); 4]);
+    let offers = json!({"duties": [{"name": "db", "start": "start", "stop": "stop"}]});
+    let mut cluster = initialized(&[offers.clone(), json!({}), json!({}), offers]);
+
+    // The lab runs no guard, so a client asks as one would.
+    let ends_in = seconds(10).as_nanos() as u64;
+    let lock = Lock { name: "db".into(), at_most: 1, wait: true, duty: 1, ends_in, ..Lock::default() };
+    cluster.local_client(0, GUARD);
+    cluster.request(0, GUARD, 1, &Request::Lock(lock));
     cluster.pass(seconds(60));
+
+    assert_has(&String::from_utf8_lossy(&cluster.take(0, GUARD)), "held");
     assert_eq!(seats(&mut cluster, 0), "n1 n2 n3");
     cluster
 }

@@ -21,6 +21,8 @@ pub(super) struct Agent {
     pub(super) wants: [WantId; 2],
     pub(super) frozen_until: Instant,
     pub(super) leaving_since: Option<Instant>,
+    /// Whether it has been asked to exit, for any reason.
+    pub(super) is_exiting: bool,
     members: BTreeMap<Text, Member>,
     /// Whether the link leads, and has the present members.
     has_hosts: bool,
@@ -99,6 +101,7 @@ impl World {
             wants: [0; 2],
             frozen_until: self.now,
             leaving_since: None,
+            is_exiting: false,
             members: [(machine.config.name.clone(), own)].into(),
             has_hosts: false,
             sender: None,
@@ -229,6 +232,7 @@ impl World {
             AgentEvent::Request(id, None) => self.give_link(at, Input::Cancel(id)),
             AgentEvent::Depart(_) if agent.leaving_since.is_some() => {}
             AgentEvent::Depart(kind) => {
+                agent.is_exiting = true;
                 agent.leaving_since = (kind == DepartureKind::ForGood).then_some(self.now);
                 self.give_link(at, Input::Depart(kind));
             }

@@ -168,6 +168,11 @@ mod tests {
     }
 
     #[test]
+    fn world_has_not_settled_while_a_shutdown_waits() {
+        assert_eq!(simulate(&Seed::new("osprey-2027/37"), &Options::default()).broken, None);
+    }
+
+    #[test]
     fn founder_keeps_its_id_on_a_failing_disk() {
         assert_eq!(simulate(&Seed::new("juniper/4200"), &plain()).broken, None);
     }

@@ -144,6 +144,10 @@ impl World {
 
     fn inspect(&self, list: &VoterList) -> Result<(), &'static str> {
         let require = |holds: bool, problem| holds.then_some(()).ok_or(problem);
+        // A shutdown waits while another voter abstains. Its exit would be a second fault in the last act.
+        let is_exiting = |machine: &Machine| machine.agent.as_ref().is_some_and(|agent| agent.is_exiting);
+        require(!self.machines.iter().any(is_exiting), "an agent has not exited")?;
+
         let has_seat = |machine: &&Machine| machine.link().and_then(|link| list.seat(link.id()?)).is_some();
         let running = self.machines.iter().filter(|machine| machine.agent.is_some());
         let (replicas, others): (Vec<&Machine>, Vec<&Machine>) = running.partition(has_seat);
