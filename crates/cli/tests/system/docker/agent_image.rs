@@ -9,6 +9,8 @@ use std::path::Path;
 use std::process::Command;
 
 const GUESTS: [&str; 3] = ["node1", "node2", "node3"];
+const GUEST_ARGS: [&str; 4] =
+    ["agent", "-iface=eth0", "-discover=villein", "-event-handler=query:shell=/bin/bash"];
 
 /// Containers need Docker and the program of the distribution; both are said when absent.
 fn can_make_containers() -> bool {
@@ -108,9 +110,8 @@ impl Story {
         let dir = TempDir::new("containers");
         let host = start_host(&dir);
         let health = ["--health-interval=1s"];
-        let args = ["agent", "-iface=eth0", "-discover=villein", "-event-handler=query:shell=/bin/bash"];
         let guests: Vec<Container> =
-            GUESTS.iter().map(|guest| Container::start(&image, guest, &health, &args)).collect();
+            GUESTS.iter().map(|guest| Container::start(&image, guest, &health, &GUEST_ARGS)).collect();
         for guest in &guests {
             guest.agent.wait_for("agent: Serf agent starting");
         }
@@ -277,7 +278,7 @@ fn guest_without_network_fails_and_heals(story: &Story) {
 /// Only the guest itself can announce the change.
 fn guest_that_was_connected_anew_is_found(story: &Story) {
     docker_output(&["stop", &story.guests[1].name]);
-    let late = Container::start(&story.image, "late", &[], &[]);
+    let late = Container::start(&story.image, "late", &[], &GUEST_ARGS);
     late.agent.wait_for("agent: Serf agent starting");
     let row = format!("node1 {}:7946 alive", story.addresses[0]);
     let seen = || late.members();
