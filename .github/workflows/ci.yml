@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 90
     # The system tests need Debian, root, namespaces, and a Docker daemon that sees the same files and network as they do.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --cgroupns=host
       volumes:
         - /var/lib/docker

@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 360
     # The packages are tested with systemd and Docker, as in ci.yml.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --cgroupns=host
       volumes:
         - /var/lib/docker

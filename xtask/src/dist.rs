@@ -190,8 +190,6 @@ impl Build {
     fn compile(&self, package: &str, binary: &str, flags: &[&str]) -> Result<(), String> {
         let mut cargo = Command::new(self.target_dir.join("zig/bin/cargo-zigbuild"));
         cargo.args(["rustc", "--package", package, "--bin", binary, "--profile", PROFILE, "--locked"]);
-        // Outside rustup, the toolchain that has another target may be a release behind the workspace's.
-        cargo.args(self.is_cross.then_some("--ignore-rust-version"));
         cargo.arg(format!("--target={}.{GLIBC}", self.triple)).arg("--").args(flags);
         cargo.env("PATH", self.path_with_zig());
         cargo.env("CARGO_ENCODED_RUSTFLAGS", rustflags());

@@ -51,7 +51,7 @@ Check it:
     test --extended [AREA ...]
                               Run the tests that take minutes each, which CI leaves out
     tidy                      Check file and function lengths, layering, names, leftovers and links
-    portability [DIR]         Check the library for macOS, and test it with its oldest Rust, from rustup or DIR
+    portability               Check that the library compiles for macOS
     arm64 [DIR]               Cross-build the arm64 package, with the Rust in DIR, and check it under qemu-user
     demo --check PATH         Check a binary with the demo's cluster, and exit
     ci [LANE ...]             Run all checks that a change must pass, or some lanes of them
@@ -88,8 +88,7 @@ fn main() -> ExitCode {
         ["fuzz", ref arguments @ ..] => fuzz::run(arguments),
         ["image", ref tags @ ..] => report(dist::image(tags)),
         ["order", binary] => report(order::record(Path::new(binary))),
-        ["portability"] => report(portability::run(None)),
-        ["portability", directory] => report(portability::run(Some(directory))),
+        ["portability"] => report(portability::run()),
         ["release"] => report(release::run(None)),
         ["release", "--key", key] => report(release::run(Some(Path::new(key)))),
         ["sbom", dir] => report(sbom::generate().and_then(|list| sbom::write(Path::new(dir), &list))),

@@ -13,6 +13,9 @@
 //! assert_eq!(villein_cli::run(&["villein".into(), "version".into()]), 0);
 //! ```
 
+// Only for their features; see the manifest.
+use {num_traits as _, regex_syntax as _, scopeguard as _};
+
 mod agent;
 pub mod args;
 mod commands;

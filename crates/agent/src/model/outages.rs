@@ -122,7 +122,7 @@ mod tests {
         }
         .bounded();
         assert_eq!(outages.failed.len(), OUTAGE_HOSTS);
-        assert!(postcard::to_extend(&outages.digest(true), Vec::new()).expect("it has room").len() <= 22);
+        assert!(postcard::to_vec(&outages.digest(true)).expect("it has room").len() <= 22);
         assert!(PeerMessage::Outages(outages).encode().len() < villein_core::limits::CALL_HELD);
     }
 

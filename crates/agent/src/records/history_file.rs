@@ -109,11 +109,12 @@ impl Saved {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let file = postcard::to_extend(self, MAGIC.to_vec()).expect("a vector has room");
-        match &self.trailer {
-            Some(trailer) => postcard::to_extend(trailer, file).expect("a vector has room"),
-            None => file,
+        let mut file = MAGIC.to_vec();
+        postcard::to_extend(self, &mut file).expect("a vector has room");
+        if let Some(trailer) = &self.trailer {
+            postcard::to_extend(trailer, &mut file).expect("a vector has room");
         }
+        file
     }
 
     fn decode(file: &[u8]) -> Option<Saved> {

@@ -383,7 +383,7 @@ fn adverts_of_0_6_decode_and_are_sent_unchanged() {
         };
         let released = [b"\x02\x03\x01\x04\x05\x01\x00\x06\x07", bytes, b"\x01\x10\x01\x11"].concat();
         assert_eq!(postcard::from_bytes(&released), Ok(advert));
-        assert_eq!(postcard::to_extend(&advert, Vec::new()), Ok(released));
+        assert_eq!(postcard::to_vec(&advert), Ok(released));
         assert!(advert.is_valid(), "{advert:?}");
     }
 }

@@ -10,7 +10,7 @@ use super::Config;
 use super::writer::{self, Writer};
 use crate::limits::MDNS_MESSAGE;
 use simple_dns::rdata::RData;
-use simple_dns::{Label, Name, OPCODE, Packet, PacketFlag, QTYPE, Question, TYPE};
+use simple_dns::{Label, Name, OPCODE, Packet, PacketFlag, ParsingOptions, QTYPE, Question, TYPE};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 const TTL_SECONDS: u32 = 120;
@@ -100,7 +100,8 @@ impl Service {
         if !is_plausible(bytes) {
             return None;
         }
-        let packet = Packet::parse(bytes).ok()?;
+        let options = ParsingOptions::new().mdns(true).with_derived_budget(bytes.len());
+        let packet = Packet::parse_with(bytes, options).ok()?;
         // Only the response code of the header counts (RFC 6762, 18.11). The parser combines it with a part of the OPT
         // record's TTL, in which some responders store an ordinary TTL.
         let response_code = bytes[3] & 0x0f;

@@ -16,7 +16,9 @@ use crate::limits;
 #[cfg(doc)]
 use crate::member::Versions;
 use postcard::ser_flavors::Flavor;
+use postcard::{DeserializerError, UnexpectedEnd};
 use serde::Serialize;
+use std::convert::Infallible;
 
 /// First byte of a message. Serf's dialect has no such type. A later version of this dialect must use another byte.
 pub(super) const VERSION: u8 = 64;
@@ -69,7 +71,7 @@ pub fn encode(message: &Message<'_>, out: &mut Vec<u8>) {
 
 /// Appends any value in postcard, without a version byte.
 pub fn append(value: &impl Serialize, out: &mut Vec<u8>) {
-    postcard::serialize_with_flavor::<_, _, ()>(value, Tail(out)).expect("there is always room in memory");
+    postcard::serialize_with_flavor(value, Tail(out)).expect("there is always room in memory");
 }
 
 /// Appends the absent members to a state, if there are any.
@@ -180,8 +182,8 @@ pub fn encode_coordinate(coordinate: &Coordinate, out: &mut Vec<u8>) {
     out.extend_from_slice(rounded.as_flattened());
 }
 
-fn refused(error: &postcard::Error) -> DecodeError {
-    let is_cut = *error == postcard::Error::DeserializeUnexpectedEnd;
+fn refused(error: &DeserializerError<UnexpectedEnd, Infallible>) -> DecodeError {
+    let is_cut = matches!(error, DeserializerError::Decode(postcard::DecodeError::Pop(_)));
     DecodeError::new("native message", if is_cut { Fault::Truncated } else { Fault::Type })
 }
 
@@ -215,13 +217,15 @@ struct Tail<'o>(&'o mut Vec<u8>);
 
 impl Flavor for Tail<'_> {
     type Output = ();
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.push(byte);
         Ok(())
     }
 
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         match bytes {
             // Nearly every piece is a single byte, and `push` is faster for it than a call to copy.
             [byte] => self.0.push(*byte),
@@ -230,7 +234,7 @@ impl Flavor for Tail<'_> {
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }

@@ -68,7 +68,7 @@ pub(super) fn advert() -> Vec<u8> {
     let Some(election::Action::Send(_, advert)) = actions.pop() else {
         unreachable!("a new host gets an advert")
     };
-    postcard::to_extend(&advert, Vec::new()).expect("a vector has room")
+    postcard::to_vec(&advert).expect("a vector has room")
 }
 
 /// Terms of the voter `a`.

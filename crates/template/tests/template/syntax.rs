@@ -89,6 +89,7 @@ fn villein_filters_handle_unusual_values() {
         ("{{ m.name ~ m.x ~ 1 }}", "1: 'm.name ~ m.x ~ 1' uses a value that is not defined"),
         ("{{ m.tags[m.name] }}", "1: 'm.tags[m.name]' is not defined"),
         ("{{ {'b': 1, 'a': none} | tojson }} {{ ['a'] }} {{ none }}", r#"{"a":null,"b":1} ["a"] None"#),
+        ("{{ 2.5 | round }} {{ {'a': 1} | dictsort }}", r#"3.0 [["a", 1]]"#),
         ("{% set l = [] %}{{ l.append([l]) }}", "1: 'l.append([l])' inserts a value into itself"),
         (
             "{{ m.tags.update(a=1) }}",

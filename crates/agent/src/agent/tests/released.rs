@@ -63,7 +63,7 @@ fn election_views_decode_and_are_sent_unchanged() {
     let bytes = released("election-views");
     let decoded: Vec<ElectionView> = postcard::from_bytes(&bytes).expect("they are views");
     assert_eq!(format!("{decoded:?}"), format!("{views:?}"));
-    assert_eq!(postcard::to_extend(&views, Vec::new()), Ok(bytes));
+    assert_eq!(postcard::to_vec(&views), Ok(bytes));
 }
 
 /// Hosts find the other hosts of an election, and the other notifying hosts, by these entries.

@@ -134,11 +134,12 @@ impl Table {
 
     /// Contents of the state file.
     pub(crate) fn encode(&self, heartbeat: Option<i64>) -> Vec<u8> {
-        let file = postcard::to_extend(&self.terms, MAGIC.to_vec()).expect("a vector has room");
-        match heartbeat {
-            Some(time) => postcard::to_extend(&time, file).expect("a vector has room"),
-            None => file,
+        let mut file = MAGIC.to_vec();
+        postcard::to_extend(&self.terms, &mut file).expect("a vector has room");
+        if let Some(time) = heartbeat {
+            postcard::to_extend(&time, &mut file).expect("a vector has room");
         }
+        file
     }
 
     pub(crate) fn decode(file: &[u8]) -> Option<Stored> {

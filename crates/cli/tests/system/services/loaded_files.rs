@@ -302,7 +302,7 @@ fn assert_drain_waits_for_slow_program(proxy: &'static Proxy, port: u16) {
         run(site.net.command("busybox").args(["wget", "-q", "-O", "-", &url])).stdout
     };
 
-    for (delay, command) in [("1", "drain -service=web"), ("7", "drain -service=web -off")] {
+    for (delay, command) in [("1", "drain -force -service=web"), ("7", "drain -service=web -off")] {
         let before = revision();
         fs::write(site.dir.path("delay"), delay).expect("the directory is writable");
         site.exits(0, &format!("{command} -timeout=2m"));

@@ -261,7 +261,7 @@ impl SiteWorld<'_> {
         let name = format!("{name}.cluster.internal");
         let mut query = Packet::new_query(1);
         query.questions.push(Question::new(Name::new_unchecked(&name), kind.into(), CLASS::IN.into(), false));
-        *query.opt_mut() = Some(OPT { opt_codes: Vec::new(), udp_packet_size: 8192, version: 0 });
+        *query.opt_mut() = Some(OPT { flags: 0, opt_codes: Vec::new(), udp_packet_size: 8192, version: 0 });
         let bytes = query.build_bytes_vec().expect("the name is valid");
         self.hosts[id.index()].dns_answer.clear();
         self.give(id, Input::Datagram { socket: Socket::Dns, from: LOCAL, bytes: &bytes });

@@ -42,7 +42,7 @@ fn pinned(name: &str, encoded: &[u8]) -> Vec<u8> {
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, Vec::new()).expect("a vector has room")
+    postcard::to_vec(value).expect("a vector has room")
 }
 
 fn assert_is_released(name: &str, message: &PeerMessage<'_>) {
