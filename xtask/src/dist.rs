@@ -100,12 +100,11 @@ fn triple(os: &str, arch: &str) -> Result<String, String> {
 struct Build {
     target_dir: PathBuf,
     triple: String,
-    is_cross: bool,
 }
 
 impl Build {
     fn new(arch: &str) -> Result<Build, String> {
-        Ok(Build { target_dir: crate::target_dir(), triple: triple(OS, arch)?, is_cross: arch != ARCH })
+        Ok(Build { target_dir: crate::target_dir(), triple: triple(OS, arch)? })
     }
 
     fn output(&self, name: &str) -> PathBuf {

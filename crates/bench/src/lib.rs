@@ -265,7 +265,7 @@ fn build() -> Result<PathBuf, String> {
 /// First line that a program prints about its version.
 fn version(program: &Path) -> String {
     let output = Command::new(program).arg("--version").output();
-    let printed = output.map(|output| [output.stdout, output.stderr].concat()).unwrap_or_default();
+    let printed = output.map_or_default(|output| [output.stdout, output.stderr].concat());
     let printed = String::from_utf8_lossy(&printed);
     // dnsmasq appends its copyright after two spaces.
     printed.lines().next().and_then(|line| line.split("  ").next()).unwrap_or("unknown version").to_owned()

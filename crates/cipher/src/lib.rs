@@ -77,7 +77,7 @@ pub fn derive_nonce(key: [u8; 16], aad: &[u8], plain: &[u8]) -> [u8; NONCE] {
     // The seed of the nonce is two tags. They are not sent themselves, because they would reveal something about the key.
     let cipher = Aes128Gcm::new(&key.into());
     let mut seed = [0; 32];
-    for (number, (half, bytes)) in seed.chunks_exact_mut(TAG).zip([aad, plain]).enumerate() {
+    for (number, (half, bytes)) in seed.as_chunks_mut::<TAG>().0.iter_mut().zip([aad, plain]).enumerate() {
         let nothing = InOutBuf::from(&mut [][..]);
         let tag = cipher.encrypt_inout_detached(&[number as u8; NONCE].into(), bytes, nothing);
         half.copy_from_slice(&tag.expect(NOT_TOO_LONG));

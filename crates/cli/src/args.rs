@@ -495,7 +495,7 @@ pub fn split_tag(word: &[u8]) -> Result<(&[u8], &[u8]), Vec<u8>> {
                     .filter(|(key, _)| !key.is_empty() && !key.contains('='))?;
                 Some(format!("write {}", quoted(&format!("{key}={}", value.trim_start()))))
             });
-            let remedy = remedy.map(|remedy| format!(": {remedy}")).unwrap_or_default();
+            let remedy = remedy.map_or_default(|remedy| format!(": {remedy}"));
             Err([b"Error: Invalid tag: '", word, b"'", remedy.as_bytes()].concat())
         }
         Some(at) => Ok((&word[..at], &word[at + 1..])),

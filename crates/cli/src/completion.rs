@@ -136,7 +136,7 @@ mod tests {
             ("help status ", ""),
         ] {
             let shown = |wanted: Wanted| format!("{:?} {}", wanted.sources, wanted.prefix.escape_ascii());
-            assert_eq!(of(line).map(shown).unwrap_or_default(), expected, "{line}");
+            assert_eq!(of(line).map_or_default(shown), expected, "{line}");
         }
     }
 

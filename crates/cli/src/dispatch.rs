@@ -122,7 +122,7 @@ fn plan(words: &[OsString], persona: Persona) -> Plan<'_> {
         // `help` asks for the list, so it is not reported as an unknown command.
         return match &before[at] {
             word if word == "help" => plan_help(before.get(at + 1), persona),
-            word => Plan::Unknown(Some(word).filter(|_| !has_flags)),
+            word => Plan::Unknown((!has_flags).then_some(word)),
         };
     };
     if help_wanted {
@@ -274,7 +274,7 @@ impl Shell {
         writeln!(out, "Usage: {} [--version] [--help] <command> [<args>]\n", self.name)?;
         writeln!(out, "Available commands are:")?;
         for command in commands {
-            let synopsis = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let synopsis = command.get_about().map_or_default(ToString::to_string);
             writeln!(out, "    {:width$}    {synopsis}", command.get_name())?;
         }
         writeln!(out)

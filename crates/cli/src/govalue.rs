@@ -87,7 +87,7 @@ impl<T: Clone + Send + Sync + 'static> TypedValueParser for GoValue<T> {
             };
             let (what, of) = self.words;
             let remedy = value.to_str().and_then(self.remedy);
-            let remedy = remedy.map(|remedy| format!(": {remedy}")).unwrap_or_default();
+            let remedy = remedy.map_or_default(|remedy| format!(": {remedy}"));
             let value = value.as_bytes();
             let quoted = if is_key(value) { "(a key)".to_owned() } else { quote(value) };
             let name = flag.and_then(clap::Arg::get_long).unwrap_or_default();

@@ -290,7 +290,7 @@ pub(crate) fn usage(command: &Command, program: &str) -> String {
 
 /// Help text of a command, for a program called as `program`; no newline at the end.
 pub(crate) fn of(command: &Command, program: &str) -> String {
-    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let about = command.get_about().map_or_default(ToString::to_string);
     let mut text = format!("{}\n\n  {about}\n", usage(command, program));
     let mut groups: Vec<&str> = Vec::new();
     for flag in command.get_opts() {
@@ -360,7 +360,7 @@ fn label(flag: &Arg) -> String {
 }
 
 fn entry(flag: &Arg) -> String {
-    listed(&label(flag), &flag.get_help().map(ToString::to_string).unwrap_or_default())
+    listed(&label(flag), &flag.get_help().map_or_default(ToString::to_string))
 }
 
 /// Puts the description beside the label, or below it if the label is too long.

@@ -22,7 +22,7 @@ pub(crate) fn print(name: &str, out: &mut impl Write) -> io::Result<()> {
     for (task, commands) in TASKS {
         writeln!(out, "\n{task}:")?;
         for command in commands {
-            let about = args::definition(command).get_about().map(ToString::to_string).unwrap_or_default();
+            let about = args::definition(command).get_about().map_or_default(ToString::to_string);
             writeln!(out, "    {command:16}{about}")?;
         }
     }

@@ -39,7 +39,7 @@ impl Rng {
     /// Draws a seed for another generator.
     pub fn seed(&mut self) -> [u8; 32] {
         let mut seed = [0; 32];
-        seed.chunks_exact_mut(8).for_each(|part| part.copy_from_slice(&self.u64().to_le_bytes()));
+        seed.as_chunks_mut().0.fill_with(|| self.u64().to_le_bytes());
         seed
     }
 

@@ -418,7 +418,7 @@ impl Known {
         if self.members.len() >= limits::NODES && !self.members.contains_key(&name) {
             return Err(Note::SnapshotMembersFull { name });
         }
-        let meta = self.members.remove(&name).map(|place| place.details.meta).unwrap_or_default();
+        let meta = self.members.remove(&name).map_or_default(|place| place.details.meta);
         self.members.insert(name, Place { presence, addr, details: Details { meta, ..Details::default() } });
         Ok(())
     }

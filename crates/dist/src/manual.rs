@@ -38,7 +38,7 @@ pub(crate) fn all(program: &Command, version: &str, date: &str) -> Result<Vec<(S
         written(&man, text, has_flags)
     };
     let commands = surface.get_subcommands().map(|command| {
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let about = command.get_about().map_or_default(ToString::to_string);
         format!(".TP\n.BR villein\\-{} (1)\n{about}\n", command.get_name().replace('-', "\\-"))
     });
     let text = read("villein.roff")?.replace(COMMANDS, &commands.collect::<String>());

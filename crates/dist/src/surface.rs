@@ -110,7 +110,7 @@ fn switch(name: &str) -> Arg {
 
 /// One flag under one of its names.
 fn derive_flag(flag: &Arg, name: &str, help: Help) -> Arg {
-    let text = flag.get_help().map(ToString::to_string).unwrap_or_default();
+    let text = flag.get_help().map_or_default(ToString::to_string);
     let text = match help {
         Help::Short => shortened(&text).to_owned(),
         Help::Full => text,
@@ -215,7 +215,7 @@ mod tests {
             let in_usage: Vec<&str> =
                 usage.flat_map(|text| text.split([' ', '[', ']'])).filter(is_verb).collect();
             if in_usage.is_empty() {
-                let notes = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+                let notes = command.get_after_help().map_or_default(ToString::to_string);
                 assert!(verbs.iter().all(|verb| notes.contains(&format!(" {verb}"))), "{name}");
 
                 let actions = notes.lines().skip_while(|line| *line != "Actions:").skip(1);

@@ -441,7 +441,7 @@ fn follow(
     if is_new {
         changes.push((about.clone(), Some(before), None));
     }
-    changes.push((about.clone(), Some(before).filter(|_| !is_new), Some(opinion)));
+    changes.push((about.clone(), (!is_new).then_some(before), Some(opinion)));
     let since = if before.state.is_live() == opinion.state.is_live() { since } else { now };
     View { about, opinion, since }
 }

@@ -258,11 +258,7 @@ fn help(name: &'static str) -> String {
             argument.get_long().unwrap_or_default(),
             value.map_or("", |value| value.as_str())
         );
-        let _ = write!(
-            text,
-            "\n  --{usage:<20} {}",
-            argument.get_help().map(ToString::to_string).unwrap_or_default()
-        );
+        let _ = write!(text, "\n  --{usage:<20} {}", argument.get_help().map_or_default(ToString::to_string));
 
         if let Some(default) = argument.get_default_values().first().filter(|_| takes_value) {
             let _ = write!(text, " [default: {}]", default.display());

@@ -49,7 +49,7 @@ impl Digest {
             Action::Reply { .. } | Action::Event(_) | Action::Note(_) => return false,
         };
         self.word(kind);
-        self.bytes(to.map(|to| to.to_string()).unwrap_or_default().as_bytes());
+        self.bytes(to.map_or_default(|to| to.to_string()).as_bytes());
         self.bytes(bytes);
         true
     }

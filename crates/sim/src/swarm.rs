@@ -129,7 +129,7 @@ pub fn digests() -> String {
 /// Command that reproduces a world.
 fn again(seed: &Seed, without: &[Fault], nodes: Option<usize>) -> String {
     let without = campaign::without_flag(without.iter().copied().map(Fault::name));
-    let nodes = nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
+    let nodes = nodes.map_or_default(|nodes| format!(" --nodes {nodes}"));
     format!("cargo xtask sim swarm --seeds 1 --seed '{seed}'{nodes}{without} --trace")
 }
 

@@ -194,7 +194,7 @@ pub fn salvage(file: &[u8]) -> Result<Salvage, Unreadable> {
     let (_, mut log) = begin(first, &mut cursor).ok_or(Unreadable::Damaged)?;
     let is_whole = add_batches(&mut log, &mut cursor, file).is_some();
     log.apply(u64::MAX);
-    let keys = log.state.map(|state| state.data.into_entries()).unwrap_or_default();
+    let keys = log.state.map_or_default(|state| state.data.into_entries());
     Ok(Salvage { keys, is_first_intact, lost_from: (!is_whole).then_some(cursor.offset) })
 }
 

@@ -105,7 +105,7 @@ impl Log {
 
     /// A hash of every byte of the state, for tests.
     pub fn state_hash(&self) -> u64 {
-        xxh64(&self.state.as_ref().map(State::encode).unwrap_or_default(), 0)
+        xxh64(&self.state.as_ref().map_or_default(State::encode), 0)
     }
 
     /// The digest of the state after this entry, unless that is dropped or not applied yet.
@@ -115,7 +115,7 @@ impl Log {
 
     /// The version after the applied entries.
     pub fn version(&self) -> LogVersion {
-        self.state.as_ref().map(|state| state.version).unwrap_or_default()
+        self.state.as_ref().map_or_default(|state| state.version)
     }
 
     /// The version once all entries are applied.
@@ -145,7 +145,7 @@ impl Log {
 impl Storage for Log {
     fn initial_state(&self) -> raft::Result<RaftState> {
         let HardState { term, vote, commit } = self.hard_state;
-        let members = self.state.as_ref().map(State::members).unwrap_or_default();
+        let members = self.state.as_ref().map_or_default(State::members);
         Ok(RaftState::new(eraftpb::HardState { term, vote, commit, ..Default::default() }, members))
     }
 

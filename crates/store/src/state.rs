@@ -85,8 +85,8 @@ impl Command {
 impl State {
     /// The first state of a log, with the keys and sessions of an earlier one.
     pub(crate) fn first(list: VoterList, earlier: Option<State>) -> State {
-        let version = earlier.as_ref().map(|state| state.version).unwrap_or_default();
-        let (mut data, mut receipts) = earlier.map(|state| (state.data, state.receipts)).unwrap_or_default();
+        let version = earlier.as_ref().map_or_default(|state| state.version);
+        let (mut data, mut receipts) = earlier.map_or_default(|state| (state.data, state.receipts));
         let index = list.version.index;
         data.restart(index);
         receipts.restart(index);

@@ -319,7 +319,7 @@ impl Agent {
 
     /// Returns what the agent has reported since the last call, in order. Call it after each input.
     pub fn heard(&mut self) -> Vec<Heard> {
-        self.observer.as_mut().map(|observer| observer.take(&self.log)).unwrap_or_default()
+        self.observer.as_mut().map_or_default(|observer| observer.take(&self.log))
     }
 
     /// Settings as the console shows them.

@@ -83,7 +83,7 @@ impl Problem {
     }
 
     fn placed(&self, path: &str, text: &str) -> String {
-        let line = self.line.map(|line| format!(":{line}")).unwrap_or_default();
+        let line = self.line.map_or_default(|line| format!(":{line}"));
         let key = if self.key.is_empty() { String::new() } else { format!("'{}': ", self.key) };
         let place = JoinToken::hide_in_message(path);
         escape::line(format!("{place}{line}: {}", without_secrets(&format!("{key}{text}"))).as_bytes())

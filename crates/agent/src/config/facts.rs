@@ -89,7 +89,7 @@ impl HostFacts {
 
 #[expect(clippy::ref_option, reason = "serde gives the field as it is")]
 fn write_keys<S: Serializer>(keyring: &Option<Keyring>, serializer: S) -> Result<S::Ok, S::Error> {
-    let keys = keyring.as_ref().map(Keyring::keys).unwrap_or_default();
+    let keys = keyring.as_ref().map_or_default(Keyring::keys);
     serializer.collect_seq(keys.iter().map(Key::as_bytes))
 }
 

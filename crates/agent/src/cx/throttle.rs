@@ -165,7 +165,7 @@ impl Repeats {
         let hidden = self.end(Instant::NEVER);
         let mut burst = Burst::new(speaker, now);
         let admitted = burst.admit();
-        let mut last = self.last.take().map(|(last, _)| last).unwrap_or_default();
+        let mut last = self.last.take().map_or_default(|(last, _)| last);
         last.clear();
         last.push_str(text);
         self.last = Some((last, burst));

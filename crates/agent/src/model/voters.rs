@@ -192,7 +192,7 @@ pub(crate) fn describe_unowned(log: &UnownedLog, unix_seconds: i64) -> String {
     let age = |modified| {
         span(Duration::from_secs(u64::try_from(unix_seconds.saturating_sub(modified)).unwrap_or(0)))
     };
-    let when = log.modified.map(|modified| format!(" {} ago", age(modified))).unwrap_or_default();
+    let when = log.modified.map_or_default(|modified| format!(" {} ago", age(modified)));
     let keys = if log.keys == 1 { "key" } else { "keys" };
     format!("last written by {}{when}, with {} {keys}", log.owner, log.keys)
 }

@@ -112,7 +112,7 @@ pub(crate) fn summary(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) 
         None => cx.voters.tolerance(&view.features.store.report().leadership(cx.clock.now), cx.node),
     };
     let names: Vec<String> = cx.voters.names().iter().map(Text::to_string).collect();
-    let leader = spare.and(cx.voters.leader()).map(|name| format!("{name} leads, ")).unwrap_or_default();
+    let leader = spare.and(cx.voters.leader()).map_or_default(|name| format!("{name} leads, "));
     let tolerance = match spare {
         // Leases need only the agents of the voters.
         None if cx.voters.spare(cx.node).is_some() => "no quorum for keys".to_owned(),

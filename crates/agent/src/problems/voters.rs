@@ -19,7 +19,7 @@ use villein_rpc::response::VoterState;
 pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let (report, has_duties) =
         (view.features.store.report(), cx.settings.dynamic.duties_with_quorum().next().is_some());
-    let mut all = report.link.map(|link| of_link(link, cx)).unwrap_or_default();
+    let mut all = report.link.map_or_default(|link| of_link(link, cx));
     if let Some(why) = report.unreadable {
         let path = cx.settings.state_file("voter").unwrap_or_default();
         let remedy = remedy::unreadable_voter_list(remedy::argument(path.as_os_str().as_encoded_bytes()));

@@ -200,7 +200,7 @@ impl Departures {
             self.late.ask_soon(now);
         }
 
-        let mut hosts = earlier.map(|earlier| earlier.hosts).unwrap_or_default();
+        let mut hosts = earlier.map_or_default(|earlier| earlier.hosts);
         hosts.retain(|(other, at)| other != host && at.age(now) < ALERT_RECOVERY);
         hosts.push((host.clone(), now.into()));
         hosts.drain(..hosts.len().saturating_sub(PROBLEM_NAMES));

@@ -326,8 +326,7 @@ impl Journal {
 
     /// The node that noticed the present failure of a member, and its evidence, for the log.
     pub(crate) fn describe(&self, node: &Text, addr: SocketAddr, now: Instant) -> String {
-        let traces: Vec<&Trace> =
-            self.members.get(node).map(|record| record.open().collect()).unwrap_or_default();
+        let traces: Vec<&Trace> = self.members.get(node).map_or_default(|record| record.open().collect());
         let accusers: Vec<String> = traces
             .iter()
             .rev()

@@ -273,7 +273,7 @@ pub(crate) fn serving_member(host: &Text, cx: &Cx<'_>) -> Option<Member> {
 }
 
 fn log(site: &str, host: Option<&Text>, verdict: Option<Verdict<'_>>, cx: &mut Cx<'_>) {
-    let place = host.map(|host| format!(" on {}", escape::line(host))).unwrap_or_default();
+    let place = host.map_or_default(|host| format!(" on {}", escape::line(host)));
     match verdict {
         Some(Verdict::Down { why, .. }) => {
             cx.log(Level::Warn, "agent", &format!("site '{site}' is failing{place}: {why}"));

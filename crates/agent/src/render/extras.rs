@@ -108,7 +108,7 @@ impl Extras {
 
     /// After a render: the keys whose values a strict filter has refused, each with its sentence.
     pub fn invalid_keys(&self) -> BTreeMap<String, String> {
-        self.values.as_deref().map(Values::invalid).unwrap_or_default()
+        self.values.as_deref().map_or_default(Values::invalid)
     }
 
     /// Does what [`Form::render`] does, and a template also gets the services and these extras.

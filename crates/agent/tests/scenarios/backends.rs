@@ -29,8 +29,8 @@ fn server(port: u16) -> Value {
 
 fn site_with(load_balancer: Value, port: u16) -> Cluster {
     let mut cluster = cluster(&[load_balancer.clone(), load_balancer, server(port), server(port)]);
-    for at in 0..2 {
-        cluster.hosts[at].ports.insert(port, "");
+    for host in &mut cluster.hosts[..2] {
+        host.ports.insert(port, "");
     }
     cluster.pass(seconds(70));
     cluster

@@ -463,7 +463,7 @@ fn written_file_names_what_has_changed() {
 /// Reason why the agent at this place takes no work, as it tells others.
 fn out_of(cluster: &Cluster, at: usize) -> String {
     let tags = cluster.hosts[at].agent.node().local_member().tags;
-    tags.get(&b"villein_out"[..]).map(ToString::to_string).unwrap_or_default()
+    tags.get(&b"villein_out"[..]).map_or_default(ToString::to_string)
 }
 
 #[test]

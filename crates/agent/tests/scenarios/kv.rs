@@ -53,7 +53,7 @@ pub(crate) fn load_balancer(template: &str) -> Value {
 }
 
 pub(crate) fn file(cluster: &Cluster, at: usize) -> String {
-    cluster.hosts[at].files.get("/lb").map(ToString::to_string).unwrap_or_default()
+    cluster.hosts[at].files.get("/lb").map_or_default(ToString::to_string)
 }
 
 #[test]
@@ -298,7 +298,7 @@ fn large_values_reach_new_voters_and_readers() {
     assert_eq!(voters(cluster, 1), "n1 n3 n4");
     kill(cluster, 0);
     assert_eq!(ask(cluster, 1, "GET kv/?recurse", "").column("/Key"), "a b c");
-    assert!(ask(cluster, 1, "GET kv/c?raw", "").body == value);
+    assert!(ask(cluster, 1, "GET kv/c?raw", "").body == value, "the value differs");
 }
 
 #[test]

@@ -86,7 +86,7 @@ proptest! {
         ][..]),
         value in r#"[1-9][0-9]{0,3}|"[x-z=, ']{1,6}"|\["[x-z=']{1,4}", "[x-z=]{1,4}"\]|\{"[x-z]{4}": "[x-z ]{1,4}"\}"#,
     ) {
-        let problems = decode(place.replace('V', &value).as_bytes()).err().map(|why| why.problems).unwrap_or_default();
+        let problems = decode(place.replace('V', &value).as_bytes()).err().map_or_default(|why| why.problems);
         // The elements of a list may have a remedy each.
         let proposed = problems.iter().filter(|_| problems.len() == 1).filter_map(|problem| problem.remedy.strip_prefix("write "));
         for meant in proposed.filter(|meant| serde_json::from_str::<serde_json::Value>(meant).is_ok()) {

@@ -38,7 +38,9 @@ fn header(object: &[u8]) -> (u64, String) {
 /// Records of all subscriptions, with their `Seq`.
 fn records(bytes: &[u8]) -> Vec<(u64, Record)> {
     objects(bytes)
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| (header(&pair[0]).0, Record::decode(&pair[1]).expect("this is a record")))
         .collect()
 }

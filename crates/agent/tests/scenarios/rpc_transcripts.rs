@@ -288,7 +288,7 @@ fn change_the_primary_key(cluster: &mut Cluster) {
 fn bytes_of(line: &str) -> Option<(char, Vec<u8>)> {
     let (who, hex) = line.split_once("> ")?;
     let hex = hex.split(' ').next()?;
-    let pairs = hex.as_bytes().chunks_exact(2);
+    let pairs = hex.as_bytes().as_chunks::<2>().0.iter();
     let bytes: Option<Vec<u8>> =
         pairs.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()).collect();
     Some((

@@ -87,8 +87,7 @@ fn tag(cluster: &Cluster, at: usize) -> String {
         .local_member()
         .tags
         .get(&b"villein_services"[..])
-        .map(ToString::to_string)
-        .unwrap_or_default()
+        .map_or_default(ToString::to_string)
 }
 
 fn file(cluster: &Cluster, at: usize) -> &str {

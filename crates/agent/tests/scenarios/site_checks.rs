@@ -16,8 +16,8 @@ fn site(duty: &str) -> Cluster {
     let observer = json!({"site_checks": [check], "event_handlers": ["problem=notify"]});
     let load_balancer = json!({"duties": [{"name": "vip", "run": "job", "quorum": false}]});
     let mut cluster = cluster(&[observer.clone(), observer, load_balancer.clone(), load_balancer]);
-    for at in 0..2 {
-        cluster.hosts[at].ports.insert(80, "HTTP/1.1 200 OK");
+    for host in &mut cluster.hosts[..2] {
+        host.ports.insert(80, "HTTP/1.1 200 OK");
     }
     cluster.pass(seconds(70));
     cluster

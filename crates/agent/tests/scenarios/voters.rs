@@ -335,8 +335,8 @@ fn test_of_a_firewalled_host_does_not_spread_to_those_that_relay_it() {
 fn host_without_tcp_blames_neither_the_quorum_nor_other_hosts() {
     let cluster = &mut cluster(&vec![json!({"lease_voters": ["n1", "n2", "n3"]}); 4]);
     cluster.pass(seconds(10));
-    for at in 0..3 {
-        cluster.hosts[at].is_firewalled = true;
+    for host in &mut cluster.hosts[..3] {
+        host.is_firewalled = true;
     }
     let status: Status =
         ask_on(cluster, (3, CLIENT), &Request::Status(StatusOf::default())).expect("all may ask");

@@ -86,7 +86,7 @@ pub(super) fn join(rpc: &RpcArgs, path: &Path, further: &[Text], out: &mut impl 
             .to_owned()
     };
     // A host that has answered has another reason, such as a rotated key.
-    let hint = firewall::hint(&why).filter(|_| is_all_unreached).map(|hint| hint + "\n").unwrap_or_default();
+    let hint = firewall::hint(&why).filter(|_| is_all_unreached).map_or_default(|hint| hint + "\n");
     Err(message(&format!(
         "{JOINING}: {why}\n{hint}{remedy}\n\
          The agent keeps trying. To stop that and discard the stored key, run 'villein voters reset'."

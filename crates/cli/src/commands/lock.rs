@@ -95,7 +95,7 @@ fn lead(words: &[OsString], order: GuardSpec, wait_until: Option<Nanos>) -> io::
     let mut guard = Command::new("/proc/self/exe");
     guard.arg0(crate::args::PROGRAM).arg(GUARD).args(words);
     guard.env(ORDER, GuardSpec { front: Some(lifeline.as_raw_fd()), ..order }.encode());
-    guard.env(WAIT_UNTIL, wait_until.map(|time| time.to_string()).unwrap_or_default());
+    guard.env(WAIT_UNTIL, wait_until.map_or_default(|time| time.to_string()));
     let guard = Pid::from_raw(guard.spawn()?.id().cast_signed());
     drop(lifeline);
     let ended = attend(guard, &signals, pipe);

@@ -54,7 +54,7 @@ pub(crate) fn register(args: &RegisterArgs, out: &mut impl Write) -> Outcome {
         ttl: args.ttl.clone(),
     };
     let id = if args.id.is_empty() { String::new() } else { format!(" as instance {}", args.id) };
-    let port = args.port.map(|port| format!(" on port {port}")).unwrap_or_default();
+    let port = args.port.map_or_default(|port| format!(" on port {port}"));
     let done = format!("Registered service {}{port}{id}.", args.service);
     // If this fails, so does the registration, with a better message.
     let before = Catalog::fetch(&mut connect(&args.rpc)?, std::slice::from_ref(&args.service)).ok();

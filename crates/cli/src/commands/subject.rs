@@ -98,8 +98,8 @@ impl Subject {
         };
 
         let lists = [
-            ("Duty", duty.map(DutyState::facts).unwrap_or_default()),
-            ("Instances", service.map(Explanation::instance_items).unwrap_or_default()),
+            ("Duty", duty.map_or_default(DutyState::facts)),
+            ("Instances", service.map_or_default(Explanation::instance_items)),
             (title::CHANGES, self.changes()),
         ];
         Status {

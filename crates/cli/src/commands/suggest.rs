@@ -17,7 +17,7 @@ pub(super) fn unknown_member(members: &[Member], name: &[u8]) -> Option<String> 
     if members.iter().any(|member| *member.name == *name) {
         return None;
     }
-    let proposal = proposal(members, name).map(|text| format!(" {text}")).unwrap_or_default();
+    let proposal = proposal(members, name).map_or_default(|text| format!(" {text}"));
     Some(format!("This agent knows no member named {}.{proposal}", quote(name)))
 }
 

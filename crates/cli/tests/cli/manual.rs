@@ -113,7 +113,7 @@ fn table_of_needs() -> Vec<String> {
 fn with_table(page: &str, heading: &str, rows: &[String]) -> String {
     let (before, rest) = page.split_once(&format!("\n{heading}\n")).expect("the table has its section");
     let (remarks, rest) = rest.split_once("\n| ").expect("there is a table");
-    let after = rest.split_once("\n\n").map(|(_, after)| format!("\n{after}")).unwrap_or_default();
+    let after = rest.split_once("\n\n").map_or_default(|(_, after)| format!("\n{after}"));
     format!("{before}\n{heading}\n{remarks}\n{}\n{after}", rows.join("\n"))
 }
 

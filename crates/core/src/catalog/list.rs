@@ -68,7 +68,7 @@ impl Definition {
 
     /// The tags; none if a peer has sent garbage.
     pub fn tags(&self) -> Tags {
-        postcard::from_bytes::<(&[u8], Tags)>(&self.0).map(|(_, tags)| tags).unwrap_or_default()
+        postcard::from_bytes::<(&[u8], Tags)>(&self.0).map_or_default(|(_, tags)| tags)
     }
 }
 

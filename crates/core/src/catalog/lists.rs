@@ -130,7 +130,7 @@ impl Lists {
     }
 
     pub(super) fn stamp(&self, owner: &[u8]) -> Stamp {
-        self.entries.get(owner).map(|entry| entry.stamp).unwrap_or_default()
+        self.entries.get(owner).map_or_default(|entry| entry.stamp)
     }
 
     pub(super) fn stamps(&self) -> impl Iterator<Item = (&Text, Stamp)> {
@@ -143,7 +143,7 @@ impl Lists {
     /// Replaces the list of a host. There is always room for the agent's own.
     pub(super) fn put(&mut self, owner: &Text, version: u64, mut list: List, place: Place) {
         let stamp = Stamp { version, hash: list.hash() };
-        let others = self.total - self.get(owner).map(|old| old.size()).unwrap_or_default();
+        let others = self.total - self.get(owner).map_or_default(|old| old.size());
         let has_room = place == Place::Own || (others + list.size()).fits(Lists::LIMIT + Lists::LIMIT);
         let list = match self.published(owner) {
             Some(old) if old.hash() == stamp.hash => Some(old.clone()),
@@ -178,7 +178,7 @@ impl Lists {
 
         let [old, new] = [old.and_then(|old| old.shown().cloned()), new]
             .map(|list| list.filter(|list| list.size().instances > 0));
-        let size = |list: &Option<Arc<List>>| list.as_ref().map(|list| list.size()).unwrap_or_default();
+        let size = |list: &Option<Arc<List>>| list.as_ref().map_or_default(|list| list.size());
         self.total = self.total - size(&old) + size(&new);
         if old.map(|list| list.hash()) != new.map(|list| list.hash()) {
             self.changes += 1;

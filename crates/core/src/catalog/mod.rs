@@ -340,7 +340,7 @@ impl Catalog {
         }
         self.heard = self.heard.max(stamp);
         if self.is_published {
-            let list = self.lists.get(owner).map(|list| (**list).clone()).unwrap_or_default();
+            let list = self.lists.get(owner).map_or_default(|list| (**list).clone());
             self.lists.put(owner, after_run(stamp), list, Place::Own);
             (self.sent, self.is_unsent) = (None, true);
         }

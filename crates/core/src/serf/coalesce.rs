@@ -92,7 +92,7 @@ impl Delivery {
     }
 
     pub(super) fn take_unmerged(&mut self) -> Vec<(MemberEventKind, Member)> {
-        let all = self.unmerged.as_mut().map(std::mem::take).unwrap_or_default();
+        let all = self.unmerged.as_mut().map_or_default(std::mem::take);
         all.into_iter().map(|(kind, seen)| (kind, seen.member())).collect()
     }
 

@@ -50,7 +50,7 @@ pub(super) fn accept(
     for (tag, expr) in expressions {
         let invalid = |why: Refusal| Note::FilterInvalid { expr: expr.into(), why: why.to_string() };
         // A missing tag counts as empty.
-        let value = tags.get(tag).map(Text::as_bytes).unwrap_or_default();
+        let value = tags.get(tag).map_or_default(Text::as_bytes);
         if !allowance.compile(expr, Extent::Part).map_err(invalid)?.is_match(value) {
             return Ok(false);
         }

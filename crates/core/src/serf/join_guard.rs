@@ -81,7 +81,7 @@ impl Serf {
             return swim.exchange(to, purpose, cx);
         }
         let there = nodes.iter().find(|(_, addr)| *addr == to).or(nodes.first());
-        let name = there.map(|(name, _)| name.clone()).unwrap_or_default();
+        let name = there.map_or_default(|(name, _)| name.clone());
         if self.foreign_nodes.put(&name, to) {
             cx.note(Note::Stranger { name: name.clone(), addr: to });
         }

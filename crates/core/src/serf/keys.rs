@@ -217,7 +217,7 @@ impl Serf {
         outcome: &Result<(), String>,
         cx: &mut Cx<'_>,
     ) {
-        let message = outcome.as_ref().err().map(String::as_bytes).unwrap_or_default();
+        let message = outcome.as_ref().err().map_or_default(String::as_bytes);
         let answer = encoded(&KeyResponse { result: outcome.is_ok(), message, ..KeyResponse::default() });
         if let Err(why) = self.answer(asker, &answer, cx) {
             cx.note(Note::RespondFailed { name: operation.name().into(), why });

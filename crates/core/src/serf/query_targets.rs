@@ -39,7 +39,7 @@ pub(super) fn addressed(params: &QueryParams, members: &Members) -> Result<BTree
     }
     let is_meant = |identity: &Identity, status: Status| {
         let tags = if expressions.is_empty() { Tags::new() } else { decode_meta(identity.meta()) };
-        let value = |tag: &Text| tags.get(tag).map(Text::as_bytes).unwrap_or_default();
+        let value = |tag: &Text| tags.get(tag).map_or_default(Text::as_bytes);
         matches!(status, Status::Alive | Status::Leaving)
             && expressions.iter().all(|(tag, expression)| expression.is_match(value(tag)))
     };

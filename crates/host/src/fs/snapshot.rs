@@ -157,7 +157,7 @@ impl Snapshot {
         let Hold::Fit(file) = &self.hold else { return false };
         let (end, mut last) = (file.metadata().ok().and_then(|metadata| metadata.len().checked_sub(1)), [0]);
         end.is_some_and(|end| {
-            std::os::unix::fs::FileExt::read_exact_at(file, &mut last, end).is_ok() && last != [b'\n']
+            std::os::unix::fs::FileExt::read_exact_at(file, &mut last, end).is_ok() && last != *b"\n"
         })
     }
 

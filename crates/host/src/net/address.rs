@@ -39,7 +39,7 @@ impl HostPort {
     /// Returns the port, which the text must have. `text` is the text that was parsed.
     pub(crate) fn needed_port(&self, text: &str) -> Result<u16, String> {
         self.port.ok_or_else(|| {
-            let hint = in_brackets(text).map(|meant| format!(": write {meant}")).unwrap_or_default();
+            let hint = in_brackets(text).map_or_default(|meant| format!(": write {meant}"));
             format!("address {text}: missing port in address{hint}")
         })
     }

@@ -40,7 +40,7 @@ impl Incoming {
         socket: &UdpSocket,
         mut deliver: impl FnMut(Path, &[u8]),
     ) -> io::Result<bool> {
-        let mut buffers = self.buffers.chunks_exact_mut(DATAGRAM);
+        let mut buffers = self.buffers.chunks_mut(DATAGRAM);
         let mut slices: [_; DATAGRAM_BATCH] =
             std::array::from_fn(|_| [IoSliceMut::new(buffers.next().unwrap_or_default())]);
         let (mut count, mut lacks_local) = (0, false);

@@ -301,7 +301,7 @@ fn is_being_checked(ip: IpAddr) -> bool {
 
 /// Gossip address from the settings, and whether only private addresses are meant.
 fn listening(file: &File) -> Result<(Bind, bool), String> {
-    let text = file.bind.as_ref().map(Text::to_string).unwrap_or_default();
+    let text = file.bind.as_ref().map_or_default(Text::to_string);
     let parsed = HostPort::parse(&text)?;
     if parsed.host != PRIVATE {
         let bind = Bind::parse(&text)?;
@@ -312,7 +312,7 @@ fn listening(file: &File) -> Result<(Bind, bool), String> {
             _ => Ok((bind, false)),
         };
     }
-    let port = parsed.port.map(|port| format!(":{port}")).unwrap_or_default();
+    let port = parsed.port.map_or_default(|port| format!(":{port}"));
     Ok((Bind::parse(&format!("{}{port}", Ipv4Addr::UNSPECIFIED))?, true))
 }
 

@@ -12,7 +12,7 @@ use villein_agent::config::Machine;
 
 /// The host name; `localhost` if there is none.
 pub fn host_name() -> String {
-    let name = gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+    let name = gethostname().map_or_default(|name| name.to_string_lossy().into_owned());
     if name.is_empty() { "localhost".to_owned() } else { name }
 }
 

@@ -151,7 +151,7 @@ fn joins_itself(file: &File) -> Option<Flaw> {
     if has_other_way || file.files.is_empty() || file.retry_join.is_empty() {
         return None;
     }
-    let own = HostPort::parse(&file.bind.as_ref().map(Text::to_string).unwrap_or_default()).ok()?;
+    let own = HostPort::parse(&file.bind.as_ref().map_or_default(Text::to_string)).ok()?;
     let bound = own.host.parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified());
     let is_own = |text: &Text| {
         let Ok(HostPort { host, port }) = HostPort::parse(&text.to_string()) else { return false };

@@ -94,7 +94,7 @@ fn findings(file: &File, origins: Option<&Origins>) -> Vec<(Diagnostic, String)>
     let diagnostics = diagnose(file, true);
     let mut all = Vec::new();
     for found in diagnostics.settings {
-        let text = origins.map(|origins| origins.told(found.clone().into())).unwrap_or_default();
+        let text = origins.map_or_default(|origins| origins.told(found.clone().into()));
         all.push((found, text));
     }
     for (path, found) in diagnostics.state_files {

@@ -144,7 +144,7 @@ fn service_of(groups: &str) -> Option<Service> {
         let mut lines = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
         lines.find(|(known, path)| *known == controllers && *path != "/").map(|(_, path)| path)
     };
-    let kind = |part: &str| part.rsplit_once('.').map(|(_, kind)| kind.to_owned()).unwrap_or_default();
+    let kind = |part: &str| part.rsplit_once('.').map_or_default(|(_, kind)| kind.to_owned());
     let mut parts = path("name=systemd").or_else(|| path(""))?.split('/').rev();
     let unit = parts.find(|part| ["service", "scope"].contains(&&*kind(part)))?;
     let is_of_user = parts.any(|part| part.starts_with("user@") && kind(part) == "service");

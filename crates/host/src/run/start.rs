@@ -285,7 +285,7 @@ fn events(file: &File, handlers: &[Handler]) -> Result<(Option<Known>, Option<St
         },
     };
     let warning = format!("events queued for handlers will not survive a restart: {why}");
-    Ok((None, Some(warning).filter(|_| !handlers.is_empty())))
+    Ok((None, (!handlers.is_empty()).then_some(warning)))
 }
 
 /// Creates the file of the recording. This comes after everything that can fail, so that an agent that does not start

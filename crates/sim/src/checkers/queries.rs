@@ -114,7 +114,7 @@ fn unknown(key: QueryKey) -> String {
 fn is_meant(scene: &Scene<'_>, host: HostId, params: &QueryParams) -> bool {
     let Some(member) = scene.world.node(host).map(Node::local_member) else { return false };
     let matches = |(tag, expr): &(Text, Text)| {
-        let value = member.tags.get(tag).map(Text::as_bytes).unwrap_or_default();
+        let value = member.tags.get(tag).map_or_default(Text::as_bytes);
         let mut allowance = Allowance::new(1, limits::QUERY_EXPRESSIONS_TEXT)?;
         allowance.compile(expr, Extent::Part).ok().map(|expression| expression.is_match(value))
     };

@@ -11,7 +11,7 @@ use villein_agent::render::mentions::Mentions;
 /// no more lines than members. A backend that is appended to any text is found there.
 pub fn files(bytes: &[u8]) {
     let mut pieces = pieces(bytes);
-    let file = pieces.next().map(|(_, file)| file).unwrap_or_default();
+    let file = pieces.next().map_or_default(|(_, file)| file);
     let members: Vec<Host> = pieces
         .map(|(how, name)| {
             let mut host = Host::default();

@@ -147,7 +147,7 @@ impl Oracle {
 
     /// Hosts that hold a name now.
     pub(super) fn holders(&self, now: Instant, name: &Text) -> Vec<usize> {
-        let claims = self.leases.get(name).map(|lease| &lease.claims[..]).unwrap_or_default();
+        let claims = self.leases.get(name).map_or_default(|lease| &lease.claims[..]);
         claims.iter().filter(|claim| claim.until > now).map(|claim| claim.host).collect()
     }
 

@@ -214,7 +214,7 @@ impl World {
 
         let (disk, agent) = (&self.hosts[at].disk, self.hosts[at].boot.agent.as_ref());
         let leases = agent.and_then(Agent::leases);
-        let lease_status = leases.map(|leases| lease_status(leases, self.clock(at))).unwrap_or_default();
+        let lease_status = leases.map_or_default(|leases| lease_status(leases, self.clock(at)));
         let list = disk.list.as_deref();
         HostReport {
             id: disk.replica,

@@ -292,12 +292,7 @@ impl World {
             unix_seconds: self.unix_time().as_secs() as i64,
             is_ephemeral: self.machines[at].is_ephemeral,
             is_drained: self.machines[at].is_drained,
-            lease_status: self
-                .agent(at)
-                .leases
-                .as_ref()
-                .map(|leases| lease_status(leases, now))
-                .unwrap_or_default(),
+            lease_status: self.agent(at).leases.as_ref().map_or_default(|leases| lease_status(leases, now)),
         };
         if self.options.bug == Some(PlantedBug::IgnoreEarlierGrants) {
             local.lease_status.earlier = Duration::ZERO;

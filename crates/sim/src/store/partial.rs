@@ -228,7 +228,7 @@ impl World {
         let is_replaced = |world: &World| world.oracle.newest().is_some_and(|list| list.seat(lost).is_none());
         // The transaction may still be on its way to a voter, and then takes as long as the copy.
         let has_ended = self.wait(copy + copy * 3, is_replaced);
-        let list = self.oracle.newest().map(describe).unwrap_or_default();
+        let list = self.oracle.newest().map_or_default(describe);
         self.oracle.check(Check::CopyEnds, has_ended, || list);
     }
 
@@ -270,12 +270,7 @@ impl World {
 impl Machine {
     /// The last entry in its log file.
     pub(super) fn position(&self) -> Position {
-        self.files
-            .store
-            .log()
-            .and_then(|file| read(file).ok())
-            .map(|(_, log)| log.position())
-            .unwrap_or_default()
+        self.files.store.log().and_then(|file| read(file).ok()).map_or_default(|(_, log)| log.position())
     }
 }
 

@@ -63,7 +63,7 @@ impl World {
                 }
             };
         }
-        let list = self.known_list().map(describe).unwrap_or_default();
+        let list = self.known_list().map_or_default(describe);
         self.oracle.check(Check::Settled, false, || format!("{problem}: {list}"));
     }
 

@@ -150,7 +150,7 @@ impl Replica {
         // A learner never campaigns, so it does not forget a dead leader.
         let follows =
             ![raft::INVALID_ID, raft.id].contains(&raft.leader_id) && raft.election_elapsed < ELECTION.start;
-        let usage = self.log().state.as_ref().map(|state| state.data.usage()).unwrap_or_default();
+        let usage = self.log().state.as_ref().map_or_default(|state| state.data.usage());
         let is_current = follows && !self.has_differed && self.currency.is_current(now);
         ReplicaDetails {
             supports: LogVersion::LATEST,

@@ -289,7 +289,7 @@ fn followers(raft: &Raft<Log>) -> impl Iterator<Item = ReplicaId> {
 }
 
 fn voters(raft: &Raft<Log>) -> Vec<ReplicaId> {
-    raft.store().state.as_ref().map(|state| state.members().voters).unwrap_or_default()
+    raft.store().state.as_ref().map_or_default(|state| state.members().voters)
 }
 
 pub(super) fn is_quorum(raft: &Raft<Log>, is_included: impl Fn(ReplicaId) -> bool) -> bool {

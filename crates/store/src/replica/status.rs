@@ -14,7 +14,7 @@ impl Replica {
             log: self.header.log,
             position: self.log().position(),
             leader: Some(self.node.raft.leader_id).filter(|id| *id != raft::INVALID_ID),
-            usage: self.log().state.as_ref().map(|state| state.data.usage()).unwrap_or_default(),
+            usage: self.log().state.as_ref().map_or_default(|state| state.data.usage()),
             lagging: self.lagging_voter(),
         }
     }

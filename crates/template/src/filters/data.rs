@@ -94,8 +94,7 @@ impl Json {
         };
         let parts = parts?;
         let indent = self.indent.filter(|_| !parts.is_empty());
-        let line =
-            |depth: usize| indent.map(|width| format!("\n{}", " ".repeat(width * depth))).unwrap_or_default();
+        let line = |depth: usize| indent.map_or_default(|width| format!("\n{}", " ".repeat(width * depth)));
         let (first, last) = (line(depth + 1), line(depth));
         Ok(format!("{open}{first}{}{last}{close}", parts.join(&format!("{}{first}", self.comma))))
     }

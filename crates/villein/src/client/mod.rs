@@ -275,7 +275,7 @@ impl Client {
                     return Err(Error::UnsupportedAgent);
                 }
                 let name = stats.get(&b"agent"[..]).and_then(|agent| agent.get(&b"name"[..]));
-                self.name = name.map(ToString::to_string).unwrap_or_default();
+                self.name = name.map_or_default(ToString::to_string);
                 self.acknowledge();
                 self.io.send(&Request::Watch, Purpose::Watch);
             }

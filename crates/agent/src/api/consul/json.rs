@@ -214,9 +214,9 @@ impl<'a> Context<'a> {
             status: Status::Critical,
             notes: "".into(),
             output: "",
-            service_id: instance.map(tags::id).unwrap_or_default(),
+            service_id: instance.map_or_default(tags::id),
             service_name: instance.map_or("", |one| &one.service.name),
-            service_tags: instance.map(|one| tags::list(&one.service.tags)).unwrap_or_default(),
+            service_tags: instance.map_or_default(|one| tags::list(&one.service.tags)),
             kind: "",
             interval: None,
             timeout: None,
@@ -232,7 +232,7 @@ impl<'a> Context<'a> {
         }
         let check = |(state, index): (&'a CheckState, u64)| {
             let CheckState { identity, kind, status, output, schedule, .. } = state;
-            let id = identity.id_for(&instance.map(tags::id).unwrap_or_default());
+            let id = identity.id_for(&instance.map_or_default(tags::id));
             let plain = self.check(member, instance, id, if self.has_indexes { index } else { 1 });
             let name = if identity.name.is_empty() { plain.name } else { (&identity.name).into() };
             let (interval, timeout) = schedule.map(|it| (duration(it.every), duration(it.timeout))).unzip();

@@ -48,6 +48,6 @@ impl Servers {
 
     /// The leader's address, which is empty if there is none.
     pub(super) fn leader_text(&self) -> String {
-        self.leader.map(|address| address.to_string()).unwrap_or_default()
+        self.leader.map_or_default(|address| address.to_string())
     }
 }

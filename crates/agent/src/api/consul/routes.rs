@@ -311,7 +311,7 @@ fn follow(
         }
         Route::DeregisterCheck(id) => change_check(id, CheckChange::Remove),
         Route::Heartbeat(id, status) => {
-            let note = request.parameter("note").map(Text::to_string).unwrap_or_default();
+            let note = request.parameter("note").map_or_default(Text::to_string);
             change_check(id, register::heartbeat(status, note, body).map_err(invalid)?)
         }
         Route::Deregister(id) => {
@@ -368,7 +368,7 @@ fn maintenance(
     };
 
     let target = found.map(|(endpoint, _)| format!("{INSTANCE_MARK}{}", endpoint.id).into());
-    let reason = request.parameter("reason").map(|text| DrainReason::new(text)).unwrap_or_default();
+    let reason = request.parameter("reason").map_or_default(|text| DrainReason::new(text));
     Ok(Maintenance { target, begins, reason, kind })
 }
 

@@ -303,8 +303,7 @@ impl Translator {
             keys.take::<Option<String>>("Name")?,
         );
         let shown = id.as_ref().or(name.as_ref());
-        self.place =
-            format!("{}: check{}", self.place, shown.map(|name| format!(" '{name}'")).unwrap_or_default());
+        self.place = format!("{}: check{}", self.place, shown.map_or_default(|name| format!(" '{name}'")));
         if keys.duration("TTL")?.is_some() {
             let remedy = if service.is_some() {
                 "remove the service from the output, and register both"

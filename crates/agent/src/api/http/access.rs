@@ -41,8 +41,7 @@ pub(crate) fn grant(request: &Request, peer: SocketAddr, settings: &Settings) ->
         _ if is_on_socket(peer) => Grant::all(),
         Some(token) if equal_in_constant_time(token, settings.dynamic.rpc_auth.reveal()) => Grant::all(),
         token => token
-            .map(|token| Grant::of(token, settings))
-            .unwrap_or_default()
+            .map_or_default(|token| Grant::of(token, settings))
             .with(loopback_grant(request, peer, settings)),
     }
 }

@@ -241,7 +241,7 @@ const POLICY: &str = "Content-Security-Policy: default-src 'none'; connect-src '
                       Referrer-Policy: no-referrer\r\n";
 
 fn health(is_healthy: bool, text: &str, cx: &Cx<'_>) -> Response {
-    let stale = cx.stale.map(|reason| format!(", but {reason}")).unwrap_or_default();
+    let stale = cx.stale.map_or_default(|reason| format!(", but {reason}"));
     let body = format!("{text}{stale}\n").into_bytes();
     Response {
         status: if is_healthy { 200 } else { 503 },

@@ -114,7 +114,7 @@ fn reader_that_falls_behind_still_gets_its_own_version() {
     let newer = listings.open(0, [1, 0], || values(Vec::new(), Frame::array(false)));
     assert_eq!(read(&mut listings, vec![newer]), [b"[]"]);
 
-    assert!(read(&mut listings, vec![slow]) == expected);
+    assert!(read(&mut listings, vec![slow]) == expected, "the listing differs");
     assert_eq!(listings.lists.len(), 1, "the outdated list ends with its reader");
 }
 

@@ -186,7 +186,7 @@ pub(super) fn entry(key: &Text, entry: &Entry) -> KvEntry {
         value: entry.value.to_vec(),
         flags: entry.flags,
         index: entry.modify_index,
-        session: entry.session.as_deref().map(|id| session_text(*id).into()).unwrap_or_default(),
+        session: entry.session.as_deref().map_or_default(|id| session_text(*id).into()),
     }
 }
 

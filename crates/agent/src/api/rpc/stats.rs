@@ -130,8 +130,7 @@ fn drain_reasons(view: View<'_>) -> BTreeMap<String, String> {
 }
 
 fn catalog(view: View<'_>, cx: &Cx<'_>) -> TextMap {
-    let (all, own) =
-        (cx.lists.total(), cx.lists.get(cx.node.name()).map(|own| own.size()).unwrap_or_default());
+    let (all, own) = (cx.lists.total(), cx.lists.get(cx.node.name()).map_or_default(|own| own.size()));
     let docker = match view.features.instances.report().docker.failures().next().map(|(_, failure)| failure) {
         _ if cx.settings.dynamic.docker.is_none() => "off",
         Some(_) => "unreachable",

@@ -66,7 +66,12 @@ impl Selector {
         let selector = Selector {
             nodes: texts(nodes)?,
             name: name.into(),
-            tags: split(tags)?.chunks_exact(2).map(|pair| (pair[0].into(), pair[1].into())).collect(),
+            tags: split(tags)?
+                .as_chunks()
+                .0
+                .iter()
+                .map(|&[name, value]| (name.into(), value.into()))
+                .collect(),
             services: texts(services)?,
             all: all == [1],
         };

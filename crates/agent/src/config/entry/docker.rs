@@ -27,7 +27,7 @@ impl DockerRule {
 /// The sockets that the key `docker` names.
 pub(crate) fn sockets(file: &File) -> Result<Vec<String>, String> {
     let mut all = Vec::<String>::new();
-    for text in file.docker.as_ref().map(ToString::to_string).unwrap_or_default().split(',') {
+    for text in file.docker.as_ref().map_or_default(ToString::to_string).split(',') {
         // `DOCKER_HOST` has a scheme.
         let socket = match text.strip_prefix("unix://").or_else(|| text.strip_prefix("unix:")).unwrap_or(text)
         {

@@ -131,8 +131,7 @@ impl Pattern {
 /// The fixed words of an entry; none if the entry is wrong.
 pub fn words(entry: &str) -> Vec<String> {
     Pattern::new(entry.as_bytes())
-        .map(|pattern| pattern.words.iter().map(Text::to_string).collect())
-        .unwrap_or_default()
+        .map_or_default(|pattern| pattern.words.iter().map(Text::to_string).collect())
 }
 
 /// A word of an entry.

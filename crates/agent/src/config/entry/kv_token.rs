@@ -44,7 +44,7 @@ pub(crate) fn parse(spec: &RawKvToken) -> Result<KvToken, Diagnostic> {
 
 /// The key `prefix` of an entry, without a final `*`.
 pub(super) fn prefix(given: Option<&Text>) -> Result<Text, Diagnostic> {
-    match given.map(Text::as_bytes).unwrap_or_default() {
+    match given.map_or_default(Text::as_bytes) {
         [] => Err(Diagnostic::missing(
             "prefix",
             "must be set: write one such as \"app/\", or \"*\" for all keys",

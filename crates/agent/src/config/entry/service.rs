@@ -167,7 +167,7 @@ pub(super) fn parse_any(spec: &RawService) -> Result<ServiceRule, Diagnostic> {
 }
 
 fn text(value: Option<&Text>) -> String {
-    value.map(Text::to_string).unwrap_or_default()
+    value.map_or_default(Text::to_string)
 }
 
 fn port(spec: &RawService) -> Result<u16, Diagnostic> {

@@ -66,7 +66,7 @@ pub(crate) fn parse(spec: &RawSiteCheck) -> Result<SiteCheck, Diagnostic> {
     let mut rule = CheckRule::new(CheckTarget::Host, name.to_string(), method, timing)?;
     rule.options.tls_skip_verify = spec.tls_skip_verify == Some(true);
     rule.options.shows_redirects = matches!(rule.method, Method::Http(..));
-    rule.options.expected_text = spec.contains.as_ref().map(Text::to_string).unwrap_or_default();
+    rule.options.expected_text = spec.contains.as_ref().map_or_default(Text::to_string);
     require_http(&spec.headers, spec.statuses.as_ref(), std::slice::from_ref(&rule))?;
     Ok(SiteCheck { rule, duty: given(&spec.duty) })
 }

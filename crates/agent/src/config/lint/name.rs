@@ -63,7 +63,7 @@ pub fn is_like(one: &str, other: &str) -> bool {
 /// Lints an entry of `lease_voters`.
 pub(super) fn of_voter(text: &str, file: &File) -> Option<Flaw> {
     const LOOK: &str = "write each voter's node name as 'villein members' shows it";
-    let own = file.node_name.as_ref().map(Text::to_string).unwrap_or_default();
+    let own = file.node_name.as_ref().map_or_default(Text::to_string);
     let meant = names(text);
     if meant.is_empty() {
         return Some(Flaw::new("is empty", LOOK));

@@ -61,7 +61,7 @@ pub(crate) fn lint_tag(key: &str, (name, value): &(Text, Text)) -> Option<Proble
 }
 
 fn lint_handler((index, spec): (usize, &HandlerSpec)) -> Vec<Problem> {
-    let doubts = Handler::from_spec(spec).map(|handler| handler.filter.doubts()).unwrap_or_default();
+    let doubts = Handler::from_spec(spec).map_or_default(|handler| handler.filter.doubts());
     let about = |reason| Problem { key: format!("event_handlers[{index}]"), reason, ..Problem::default() };
     doubts.into_iter().map(about).collect()
 }

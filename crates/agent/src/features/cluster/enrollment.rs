@@ -165,7 +165,7 @@ fn reset(settings: &Settings) -> Result<Plan, String> {
 
 /// The keys in use, with the primary one first.
 fn keys<'a>(cx: &Cx<'a>) -> &'a [Key] {
-    cx.node.keyring().map(Keyring::keys).unwrap_or_default()
+    cx.node.keyring().map_or_default(Keyring::keys)
 }
 
 fn has_members(cx: &Cx<'_>) -> bool {

@@ -362,8 +362,12 @@ impl<'a> Answer<'a> {
             | (code & 0x000f);
         let questions = u16::from(!section.is_empty());
         let [answers, authority, _] = self.counts;
-        for (place, number) in
-            self.bytes.chunks_exact_mut(2).zip([id, flags, questions, answers, authority, additional])
+        for (place, number) in self
+            .bytes
+            .as_chunks_mut::<2>()
+            .0
+            .iter_mut()
+            .zip([id, flags, questions, answers, authority, additional])
         {
             place.copy_from_slice(&number.to_be_bytes());
         }

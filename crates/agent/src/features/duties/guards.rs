@@ -105,11 +105,8 @@ impl Guards {
         let Ok(mut status) = serde_json::from_slice::<GuardStatus>(&status) else { return };
         status.conflicts.truncate(DUTY_ADDRESSES);
         status.unreachable.truncate(DUTY_ADDRESSES);
-        let (before, sent) = self
-            .subscribers
-            .remove(&request.conn)
-            .map(|known| (known.status, known.sent))
-            .unwrap_or_default();
+        let (before, sent) =
+            self.subscribers.remove(&request.conn).map_or_default(|known| (known.status, known.sent));
         for (ip, mac) in status.conflicts.iter().filter(|conflict| !before.conflicts.contains(conflict)) {
             let (name, mac) = (escape::line(&name), mac_text(*mac));
             cx.log(

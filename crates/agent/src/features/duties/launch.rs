@@ -100,7 +100,7 @@ pub(super) fn settings(rule: &DutyRule, own: IpAddr) -> GuardSettings {
             Method::Http(url, http) => (url, Some(http.clone())),
             _ => unreachable!("the other methods need the port of a service"),
         };
-        let request = http.as_ref().map(|http| http.request(url, own)).unwrap_or_default();
+        let request = http.as_ref().map_or_default(|http| http.request(url, own));
         let tls = http.as_ref().filter(|_| url.is_tls).map(|http| Tls {
             name: http.virtual_host(url, own),
             skip_verify: check.options.tls_skip_verify,

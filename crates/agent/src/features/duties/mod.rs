@@ -294,7 +294,7 @@ impl Duties {
         let farewell = others.filter_map(|(_, to)| *to).map(parting).collect();
         let voter = |(node, to): (Text, Option<SocketAddr>)| Voter {
             node,
-            to: to.map(|to| to.to_string()).unwrap_or_default().into(),
+            to: to.map_or_default(|to| to.to_string()).into(),
         };
         let voters = hosts.into_iter().map(voter).collect();
         let clock = self.now(cx).as_nanos();

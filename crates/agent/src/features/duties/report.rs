@@ -145,8 +145,7 @@ impl<'a> Report<'a> {
         self.0
             .leases
             .as_ref()
-            .map(|leases| lease_status(leases, now + self.0.ahead.unwrap_or_default()))
-            .unwrap_or_default()
+            .map_or_default(|leases| lease_status(leases, now + self.0.ahead.unwrap_or_default()))
     }
 
     /// The sender of a datagram about leases, if it does not use this host's managed list.

@@ -159,9 +159,9 @@ impl Storage {
         }
         let kept = result.as_ref().ok().and_then(Option::as_ref);
         if let Task::TakeMemory = task {
-            self.memory = kept.map(|FileContents(bytes)| bytes.clone()).unwrap_or_default();
+            self.memory = kept.map_or_default(|FileContents(bytes)| bytes.clone());
         }
-        let text = kept.map(|FileContents(bytes)| String::from_utf8_lossy(bytes)).unwrap_or_default();
+        let text = kept.map_or_default(|FileContents(bytes)| String::from_utf8_lossy(bytes));
         let number = text.trim().parse().unwrap_or(0);
         match task {
             Task::TakeMemory => {}

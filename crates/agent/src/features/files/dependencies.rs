@@ -104,7 +104,7 @@ impl Dependencies {
 
         let is_same_host = is_same_host(states);
         let is_read = |name: &str| rule.choice.is_for(name) || self.names.contains(name);
-        let [old, new] = states.map(|host| host.map(|host| host.entries_of(is_read)).unwrap_or_default());
+        let [old, new] = states.map(|host| host.map_or_default(|host| host.entries_of(is_read)));
         if old != new || !is_same_host && !new.is_empty() || self.changes_scheme(states) {
             return true;
         }

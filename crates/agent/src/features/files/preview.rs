@@ -186,10 +186,7 @@ impl Report<'_> {
             running: running.map(|file| file.scratch_copy(Basis::Present)),
             values: self.0.values.cached(prefixes),
             prefixes: prefixes.clone(),
-            readable: running
-                .and_then(|file| file.lookups.as_ref())
-                .map(secrets::readable_scopes)
-                .unwrap_or_default(),
+            readable: running.and_then(|file| file.lookups.as_ref()).map_or_default(secrets::readable_scopes),
             incomplete_renders: 0,
             until: cx.clock.now + PREVIEW_WAIT,
             effect,

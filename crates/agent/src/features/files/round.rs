@@ -555,7 +555,7 @@ impl Part {
     fn read_beside(&self, beside: &[u8]) -> Option<Vec<u8>> {
         let end = beside.iter().position(|&byte| byte == b'\n').unwrap_or(beside.len());
         let (head, old) = (&beside[..end], beside.get(end + 1..).unwrap_or_default());
-        let replaced = self.now.as_deref().map(fingerprint).unwrap_or_default();
+        let replaced = self.now.as_deref().map_or_default(fingerprint);
         if head == format!("{replaced} file").as_bytes() {
             Some(old.to_vec())
         } else if head == format!("{replaced} none").as_bytes() {

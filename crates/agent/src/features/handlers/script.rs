@@ -279,7 +279,7 @@ mod tests {
     }
 
     fn unhex(text: &str) -> Vec<u8> {
-        let digits = text.as_bytes().chunks_exact(2);
+        let digits = text.as_bytes().as_chunks::<2>().0.iter();
         digits.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).expect("hex")).collect()
     }
 

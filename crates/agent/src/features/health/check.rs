@@ -219,8 +219,7 @@ impl Check {
             _ if self.is_busy => "429 Too Many Requests",
             _ => "",
         };
-        let (service, instance) =
-            instance.map(|one| (one.service.name.clone(), one.id.clone())).unwrap_or_default();
+        let (service, instance) = instance.map_or_default(|one| (one.service.name.clone(), one.id.clone()));
         let (identity, status) = (self.rule.identity.clone(), self.status());
         let schedule = self
             .rule

@@ -48,7 +48,7 @@ impl Report<'_> {
 
         // Of the markers, files show only the HTTPS ports, which change only with a restart.
         let (instances, _) = fit_list(all.into_iter(), &in_tag, true);
-        let markers = cx.lists.get(cx.node.name()).map(|list| marker::split(list).1).unwrap_or_default();
+        let markers = cx.lists.get(cx.node.name()).map_or_default(|list| marker::split(list).1);
         let list = List::new([&instances, markers].concat()).or_else(|| List::new(instances));
         (own_tags, list.expect("the instances fit, and have different IDs"))
     }

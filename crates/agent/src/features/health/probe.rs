@@ -187,7 +187,7 @@ fn connect(
 ) -> ChildId {
     let (id, own, options) = (cx.ids.new_child(owner), address(rule, cx), &rule.options);
     let (host, port) = (url.host(own), url.port);
-    let mut request = http.map(|http| http.request(url, own)).unwrap_or_default();
+    let mut request = http.map_or_default(|http| http.request(url, own));
     let grpc = matches!(rule.method, Method::Grpc(_)).then(|| GrpcCall {
         authority: authority(url, own),
         service: url.path.strip_prefix('/').unwrap_or(&url.path).to_owned(),

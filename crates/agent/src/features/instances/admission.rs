@@ -83,14 +83,14 @@ pub(super) fn own_size(rule: &ServiceRule) -> Size {
 
 /// Whether instances of this size fit, and leave the markers their room. Abandoned twins must not push out a duty.
 pub(super) fn has_room(size: Size, cx: &Cx<'_>) -> bool {
-    let markers = cx.lists.get(cx.node.name()).map(|own| marker::split(own).1).unwrap_or_default();
+    let markers = cx.lists.get(cx.node.name()).map_or_default(|own| marker::split(own).1);
     let size = markers.iter().fold(size, |size, marker| size + Size::of(marker));
     size.fits(Size::HOST) && (elsewhere(cx) + size).fits(Lists::LIMIT)
 }
 
 /// What the other hosts have announced.
 fn elsewhere(cx: &Cx<'_>) -> Size {
-    cx.lists.total() - cx.lists.get(cx.node.name()).map(|own| own.size()).unwrap_or_default()
+    cx.lists.total() - cx.lists.get(cx.node.name()).map_or_default(|own| own.size())
 }
 
 impl Admission {

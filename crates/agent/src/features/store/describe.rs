@@ -101,14 +101,14 @@ pub(super) fn voters(list: Option<&VoterList>, outcome: &Outcome, cx: &Cx<'_>) -
     let step = progress.and_then(|progress| progress.step.as_ref());
     Voters {
         store: format!("{:016x}", list.version.log.store).into(),
-        leader: progress.and(list.seat(list.leader)).map(|seat| seat.name.clone()).unwrap_or_default(),
+        leader: progress.and(list.seat(list.leader)).map_or_default(|seat| seat.name.clone()),
         voters,
         pinned: if list.is_in_force() { list.pins.clone() } else { Vec::new() },
         tolerates: tolerance(spare),
-        change: step.map(change).unwrap_or_default().into(),
+        change: step.map_or_default(change).into(),
         seconds: if let Some(Step::Expiring(time)) = step { time.as_secs() + 1 } else { 0 },
         log_version: progress.map_or(0, |progress| progress.details.log_version.0.into()),
-        ..observation.map(observed).unwrap_or_default()
+        ..observation.map_or_default(observed)
     }
 }
 
@@ -187,8 +187,8 @@ fn of_member(name: &Text, cx: &Cx<'_>) -> VoterInfo {
     VoterInfo {
         node: name.clone(),
         id: Text::default(),
-        address: member.as_ref().map(|member| member.socket_addr().to_string()).unwrap_or_default().into(),
-        zone: member.as_ref().map(zone).unwrap_or_default(),
+        address: member.as_ref().map_or_default(|member| member.socket_addr().to_string()).into(),
+        zone: member.as_ref().map_or_default(zone),
         role: "voter".into(),
         why: why.into(),
         lag: 0,

@@ -139,7 +139,7 @@ fn reply(intent: Intent, answer: Option<&ProgressDetails>, has_last_copy: bool, 
     };
     Response::Body(Reply::Margin(voters::Margin {
         warning: if is_needed && !is_alone(cx) { warning(cx).into() } else { Text::default() },
-        earlier: answer.map(|answer| answer.earlier.clone()).unwrap_or_default(),
+        earlier: answer.map_or_default(|answer| answer.earlier.clone()),
         duties: cx.settings.dynamic.duties.iter().map(|duty| duty.name.clone()).collect(),
         has_last_copy,
         forgets_drains: !can_store_drains(cx.settings),

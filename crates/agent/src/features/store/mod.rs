@@ -184,7 +184,7 @@ impl Report<'_> {
 
     /// What the store's leader has last said.
     pub(crate) fn leadership(self, now: Instant) -> Leadership {
-        self.link.map(|link| link.leadership(now)).unwrap_or_default()
+        self.link.map_or_default(|link| link.leadership(now))
     }
 
     /// Whether this host knows of no store.

@@ -11,9 +11,9 @@ pub(super) fn plan(recovery: &Recovery, unix_seconds: i64) -> VotersChanged {
     let unowned = source.and_then(|copy| copy.unowned.as_deref());
     VotersChanged {
         lost: recovery.lost.clone(),
-        source: source.map(|copy| copy.host.clone()).unwrap_or_default(),
+        source: source.map_or_default(|copy| copy.host.clone()),
         seconds: recovery.wait.as_secs() + 1,
-        unowned: unowned.map(|log| describe_unowned(log, unix_seconds)).unwrap_or_default().into(),
+        unowned: unowned.map_or_default(|log| describe_unowned(log, unix_seconds)).into(),
         is_new_store: recovery.is_new_store,
         passed_over: recovery.passed_over.clone(),
         unknown: recovery.unknown.clone(),

@@ -190,8 +190,7 @@ impl<'a> Move<'a> {
             Some(reason) => reason.phrase(),
         };
         let outage = self.from.end.as_ref().and_then(|end| outage_between(end.at, self.to.began));
-        let outage =
-            outage.map(|time| format!("; the outage lasted about {}", span(time))).unwrap_or_default();
+        let outage = outage.map_or_default(|time| format!("; the outage lasted about {}", span(time)));
 
         let (from, to) = (&self.from.node, &self.to.node);
         if from == to {

@@ -88,8 +88,7 @@ impl CheckState {
     /// That check for an instance or for the host, if its drain has a reason.
     pub(crate) fn of_drain(instance: Option<&Endpoint>, reason: &DrainReason) -> Option<CheckState> {
         let identity = CheckIdentity { notes: reason.text()?.to_owned(), ..CheckIdentity::default() };
-        let (service, instance) =
-            instance.map(|one| (one.service.name.clone(), one.id.clone())).unwrap_or_default();
+        let (service, instance) = instance.map_or_default(|one| (one.service.name.clone(), one.id.clone()));
         let (kind, status) = (CheckState::MAINTENANCE, Status::Critical);
         Some(CheckState { service, instance, identity, kind, schedule: None, status, output: String::new() })
     }

@@ -31,7 +31,7 @@ use villein_rpc::response::Member;
 
 /// The services of a member with these tags.
 pub fn of(tags: &Tags) -> Vec<Service> {
-    tags.get(SERVICES.as_bytes()).map(|tag| read(tag)).unwrap_or_default()
+    tags.get(SERVICES.as_bytes()).map_or_default(|tag| read(tag))
 }
 
 /// The member as the host of its service with this name; `None` if it has none.

@@ -97,7 +97,7 @@ impl Provider {
     }
 
     pub(super) fn twin_entries(&self) -> &[catalog::Instance] {
-        self.list.as_deref().map(twin::all_in).unwrap_or_default()
+        self.list.as_deref().map_or_default(twin::all_in)
     }
 
     /// Those of [`all_instances`](Provider::all_instances) whose entries pass a test. It saves reading the others.

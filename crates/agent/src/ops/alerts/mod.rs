@@ -327,7 +327,7 @@ impl Alerts {
             from: cx.node.name().into(),
             ledger: if is_known { Ledger::default() } else { ledger.into_owned() },
             attempt,
-            approved: Some(self.watch.as_ref().map(|watch| watch.approved.clone()).unwrap_or_default()),
+            approved: Some(self.watch.as_ref().map_or_default(|watch| watch.approved.clone())),
             digest: Some(digest),
         };
         Some((exchange.encode(), is_known))

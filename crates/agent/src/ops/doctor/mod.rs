@@ -348,7 +348,7 @@ impl Doctor {
     }
 
     fn advance(&mut self, view: View<'_>, cx: &mut Cx<'_>) {
-        let got = |number: &u64| self.got.get(number).map(|(_, got)| got.clone()).unwrap_or_default();
+        let got = |number: &u64| self.got.get(number).map_or_default(|(_, got)| got.clone());
         self.visits.retain(|number, visit| !visit.on_tick(|| got(number), view, cx));
         let mut rounds = Vec::new();
         let taken = std::mem::take(&mut self.tests);

@@ -41,7 +41,7 @@ impl Comparison<'_> {
                 None => findings.change(Kind::Duty, &new.name.to_string(), Action::Added, ""),
             }
 
-            let had = named(self.current, &new.name).map(ips).unwrap_or_default();
+            let had = named(self.current, &new.name).map_or_default(ips);
             for ip in ips(new).into_iter().filter(|ip| !had.contains(ip)) {
                 findings.change(
                     Kind::Address,
@@ -85,7 +85,7 @@ impl Comparison<'_> {
         };
         findings.change(Kind::Duty, &name, action, &note);
 
-        let kept = new.map(ips).unwrap_or_default();
+        let kept = new.map_or_default(ips);
         for ip in ips(old) {
             let subject = ip.to_string();
             let heir = successor.filter(|host| self.has_address(&old.name, host, ip, cx));

@@ -105,7 +105,7 @@ impl Probes {
             && due <= cx.clock.now
         {
             let probe = &mut self.all[at];
-            let env = probe.duty.as_ref().map(|duty| check_environment(duty, cx)).unwrap_or_default();
+            let env = probe.duty.as_ref().map_or_default(|duty| check_environment(duty, cx));
             let trial = Box::new(Trial::start(ChildOwner::Reload, probe.rule.clone(), env, cx));
             probe.progress = Progress::Running { trial, since: cx.clock.now };
         }

@@ -72,5 +72,5 @@ fn row(difference: Difference, needs_restart: bool) -> SettingChange {
 }
 
 fn json(value: Option<Value>) -> Text {
-    value.map(|value| value.to_string().into()).unwrap_or_default()
+    value.map_or_default(|value| value.to_string().into())
 }

@@ -186,7 +186,7 @@ impl Question {
         }
         traces.sort_by_key(|trace| trace.at);
         Account {
-            status: member.map(|member| member.status.name().into()).unwrap_or_default(),
+            status: member.map_or_default(|member| member.status.name().into()),
             failures: self.failures.max(usize::from(has_failed && gone < WHY_DAY)) as u64,
             traces,
             node: self.node,

@@ -223,8 +223,7 @@ impl<'a> Services<'a> {
         }
         let offered: Vec<&str> =
             self.0.iter().filter(|(_, other)| other.instances.is_some()).map(|(name, _)| &*name.0).collect();
-        let meant =
-            nearest(name, &offered).map(|other| format!("; did you mean '{other}'?")).unwrap_or_default();
+        let meant = nearest(name, &offered).map_or_default(|other| format!("; did you mean '{other}'?"));
         problem(Code::ServiceMissing, "no instance", remedy::unknown_service())
             .because(&format!("a generated file on {} needs it{meant}", listed(&service.wanted_by)))
     }

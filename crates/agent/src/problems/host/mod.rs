@@ -87,7 +87,7 @@ fn of_fault(fault: &Fault, age: Duration, cx: &Cx<'_>) -> Problem {
                 FailedFile::Tags => &cx.settings.tags_file,
                 _ => &cx.settings.snapshot_path,
             };
-            let path = path.as_deref().map(|path| path.as_os_str().as_encoded_bytes()).unwrap_or_default();
+            let path = path.as_deref().map_or_default(|path| path.as_os_str().as_encoded_bytes());
             let file = match file {
                 FailedFile::Events => "the events file",
                 FailedFile::Keyring => "the keyring file",

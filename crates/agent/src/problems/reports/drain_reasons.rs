@@ -29,7 +29,7 @@ fn detail(name: &str, why: &DrainReason) -> Option<(String, String, String)> {
 /// The reason for the drain of a service or an instance, or of the host if `name` is empty.
 pub(crate) fn reported(report: &HostReport, name: &str) -> DrainReason {
     let found = report.details.iter().find(|(title, of, _)| title == TITLE && of == name);
-    found.map(|(.., text)| DrainReason::new(text.as_bytes())).unwrap_or_default()
+    found.map_or_default(|(.., text)| DrainReason::new(text.as_bytes()))
 }
 
 /// The same for any host, as far as it is known.

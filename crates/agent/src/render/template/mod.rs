@@ -133,7 +133,7 @@ impl Template {
     /// `FILE:LINE: why`, with the name that was probably meant.
     fn describe(&self, fault: &Fault) -> String {
         let meant = suggest(&fault.part).filter(|_| fault.cause == Cause::Undefined);
-        let hint = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
+        let hint = meant.map_or_default(|meant| format!("; did you mean {meant}?"));
         escape::line(format!("{}:{fault}{hint}", self.name).as_bytes()).into_owned()
     }
 }
@@ -231,7 +231,7 @@ impl<'a> Scope<'a> {
             offered,
             leaders,
             unknown: Vec::new(),
-            functions: extras.values.as_ref().map(Values::functions).unwrap_or_default(),
+            functions: extras.values.as_ref().map_or_default(Values::functions),
             revision: extras.revision,
             reads: extras.reads.clone(),
         }
@@ -396,7 +396,7 @@ fn about((list, host): (List<'_>, &Host), why: &str) -> String {
         List::Service(name) | List::AllInstances(name) => format!(" (service {name})"),
     };
     let id = identity(&host.member.tags).filter(|(service, id)| service != id);
-    let id = id.map(|(_, id)| format!(":{}", escape::line(id.as_bytes()))).unwrap_or_default();
+    let id = id.map_or_default(|(_, id)| format!(":{}", escape::line(id.as_bytes())));
     format!("'{}{id}'{service} {why}", escape::line(&host.member.name))
 }
 

@@ -70,7 +70,7 @@ impl Model {
             Operation::Drain(id) if self.port_of(id).is_some() => drop(self.drained.insert(id)),
             Operation::Drain(id) => self.meant(id).into_iter().for_each(|port| self.drain_twins(port)),
             Operation::Undrain(id) => {
-                for twin in self.meant(id).map(|port| self.twins(port)).unwrap_or_default() {
+                for twin in self.meant(id).map_or_default(|port| self.twins(port)) {
                     self.drained.remove(twin);
                     self.in_maintenance.remove(twin);
                 }
@@ -78,7 +78,7 @@ impl Model {
             Operation::BeginMaintenance(id) => self.in_maintenance.extend(self.port_of(id).map(|_| id)),
             Operation::EndMaintenance(id) => {
                 self.in_maintenance.remove(id);
-                for twin in self.port_of(id).map(|port| self.twins(port)).unwrap_or_default() {
+                for twin in self.port_of(id).map_or_default(|port| self.twins(port)) {
                     self.drained.remove(twin);
                 }
             }

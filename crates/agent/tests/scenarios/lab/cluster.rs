@@ -133,10 +133,9 @@ impl Cluster {
         let addr = SocketAddr::from(([127, 0, 0, number], 7946));
         let mut facts = HostFacts { is_unjoined, ..HostFacts::new(addr, machine()) };
         facts.tags = values::tags(&sources.merged).expect("they are valid");
-        let (disk, files) = predecessor
-            .map(|at| (self.hosts[at].snapshot.clone(), self.hosts[at].files.clone()))
-            .unwrap_or_default();
-        let saved = predecessor.map(|at| self.hosts[at].saved.clone()).unwrap_or_default();
+        let (disk, files) =
+            predecessor.map_or_default(|at| (self.hosts[at].snapshot.clone(), self.hosts[at].files.clone()));
+        let saved = predecessor.map_or_default(|at| self.hosts[at].saved.clone());
         let file = |key: &str, extension: &str| {
             let path = format!("{}{extension}", json[key].as_str()?);
             saved.iter().rfind(|(saved, _)| *saved == path).map(|(_, text)| text.as_bytes())

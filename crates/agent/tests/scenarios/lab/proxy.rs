@@ -47,7 +47,7 @@ impl Proxy {
         if let Some((_, contents)) = self.loading.take_if(|(ready, _)| *ready <= now) {
             self.running = Some(contents).filter(|contents| !contents.contains("CRASH"));
         }
-        let file = |path: &str| files.get(path).map(ToString::to_string).unwrap_or_default();
+        let file = |path: &str| files.get(path).map_or_default(ToString::to_string);
         let exit = |id, status: i32, output: String| {
             Message::Exited(id, ChildStatus::Exited(status), output.into_bytes())
         };

@@ -139,7 +139,7 @@ fn has_right(right: Right, settings: &Value, caller: &str, token: Option<&str>) 
 
 fn headers(caller: &str, token: Option<&str>) -> String {
     let origin = if caller == "web page" { "\r\nOrigin: https://example.com" } else { "" };
-    let token = token.map(|token| format!("\r\nAuthorization: Bearer {token}")).unwrap_or_default();
+    let token = token.map_or_default(|token| format!("\r\nAuthorization: Bearer {token}"));
     format!("Host: localhost{origin}{token}")
 }
 

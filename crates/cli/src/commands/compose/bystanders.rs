@@ -194,7 +194,7 @@ impl<W: Write> Rollout<'_, W> {
 
             if began.elapsed() >= self.args.timeout() {
                 let describe = |id: String| {
-                    let reason = self.agent.reason(&id).map(|why| format!(": {why}")).unwrap_or_default();
+                    let reason = self.agent.reason(&id).map_or_default(|why| format!(": {why}"));
                     format!("{id} was healthy before the rollout, and no longer is{reason}")
                 };
                 return Err(failure(unhealthy.into_iter().map(describe).collect::<Vec<_>>().join("\n")));

@@ -65,9 +65,7 @@ pub(super) fn logs(container: &Container, rollout_began: Timestamp) -> String {
         && container.started().is_some_and(|started| started >= rollout_began);
     let since =
         if is_reused && container.status() == "exited" { rollout_began.to_string() } else { "0".to_owned() };
-    docker(&["logs", "--tail=20", "--since", &since, &container.id])
-        .map(|(out, err)| out + &err)
-        .unwrap_or_default()
+    docker(&["logs", "--tail=20", "--since", &since, &container.id]).map_or_default(|(out, err)| out + &err)
 }
 
 /// Runs a command such as `stop` on containers.

@@ -383,7 +383,7 @@ impl<W: Write> Rollout<'_, W> {
             if began.elapsed() >= timeout {
                 let after =
                     if timeout.is_zero() { String::new() } else { format!(" after {}", duration(timeout)) };
-                let reason = self.agent.reason(&id).map(|why| format!(": {why}")).unwrap_or_default();
+                let reason = self.agent.reason(&id).map_or_default(|why| format!(": {why}"));
                 return Err(failure(format!("{id} is {state}{after}{reason}")));
             }
             thread::sleep(POLL);

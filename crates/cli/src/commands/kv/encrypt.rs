@@ -27,7 +27,7 @@ pub(super) fn run(prefix: &Text, args: &KvArgs, out: &mut impl Write) -> Outcome
     let client = &mut connect_for_keys(&args.rpc)?;
     let probe = KvOp { verb: "set".into(), key: prefix.clone(), ..KvOp::default() };
     let plan = check(client, transaction(vec![probe], mode::ENCRYPT))?;
-    let id = plan.entries.first().map(|entry| escape::line(&entry.value)).unwrap_or_default();
+    let id = plan.entries.first().map_or_default(|entry| escape::line(&entry.value));
 
     let keys =
         call(client, KvRequest { action: "list".into(), key: prefix.clone(), ..KvRequest::default() })?

@@ -139,8 +139,8 @@ impl Guard {
         let name = Text::from(words[0].as_bytes());
         let duty = std::env::var_os(DUTY).filter(|_| spec.duty != 0);
         let duty = duty.and_then(|duty| DutySpec::decode(duty.as_bytes()));
-        let network = Network::open(&duty.as_ref().map(|duty| duty.group.clone()).unwrap_or_default())
-            .map_err(describe)?;
+        let network =
+            Network::open(&duty.as_ref().map_or_default(|duty| duty.group.clone())).map_err(describe)?;
         prctl::set_child_subreaper(true)
             .map_err(|error| format!("PR_SET_CHILD_SUBREAPER: {}", describe(error.into())))?;
         let client = connect(&rpc).map_err(|failure| match failure {

@@ -101,5 +101,5 @@ fn on_screen(head: &str, table: &str) -> String {
 /// Time of day, which shows that the display is live.
 fn now() -> String {
     let text = time_text(villein_host::os::clock::Clock::new().read());
-    text.split_once(' ').map(|(_, time)| time.to_owned()).unwrap_or_default()
+    text.split_once(' ').map_or_default(|(_, time)| time.to_owned())
 }

@@ -36,7 +36,7 @@ fn describe(site: &SiteStatus) -> String {
         _ => String::new(),
     };
     let place = if site.hosts.is_empty() { "" } else { " at its address" };
-    let failing = names(&site.hosts, down).map(|hosts| format!(" and on {hosts}")).unwrap_or_default();
+    let failing = names(&site.hosts, down).map_or_default(|hosts| format!(" and on {hosts}"));
     format!("fails{place}{from}{failing}{}", on_hosts("but answers on", up))
 }
 

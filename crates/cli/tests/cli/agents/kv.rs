@@ -178,5 +178,5 @@ fn kv_token_alone_is_enough_over_tcp_with_rpc_auth(runtime: Runtime) {
     let put = ["kv", "put", "shop/a", &value, "-rpc-addr", &host.agent.rpc];
     let stored = run(Command::new(Program::Villein.path()).args(put).env("VILLEIN_KV_TOKEN", shop));
     assert_eq!(stored.status, Some(0), "{stored:?}");
-    assert!(get(&host.agent.rpc).stdout == value);
+    assert!(get(&host.agent.rpc).stdout == value, "the value differs");
 }

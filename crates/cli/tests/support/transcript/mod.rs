@@ -87,7 +87,7 @@ impl Shell {
         let shell = if case.line.contains("$'") { "bash" } else { "sh" };
         let mut line = format!("exec {}", case.line);
         // The recordings show when Serf agents receive something.
-        let runtime = self.runtime.map(|runtime| format!(" -runtime={runtime}")).unwrap_or_default();
+        let runtime = self.runtime.map_or_default(|runtime| format!(" -runtime={runtime}"));
         line = line.replacen("exec serf agent", &format!("exec serf agent -dialect=serf{runtime}"), 1);
         let inner = [shell, "-c", &line];
         let mut words = self.wrapper.iter().map(String::as_str).chain(inner);
@@ -158,7 +158,7 @@ impl Replay {
             }
             steps
         };
-        let differences = read(&format!("{name}.ours")).map(steps).unwrap_or_default();
+        let differences = read(&format!("{name}.ours")).map_or_default(steps);
         let text = read(name).unwrap_or_else(|| panic!("no golden file {name}.txt"));
         Replay {
             name,

@@ -19,7 +19,7 @@ impl Runtime {
     /// Whether agents can use it here. If not, the test is skipped with the agent's reason.
     pub(crate) fn is_available(self) -> bool {
         let probed = self.probe();
-        let why = probed.as_ref().err().map(String::as_str).unwrap_or_default();
+        let why = probed.as_ref().err().map_or_default(String::as_str);
         available(&format!("{} ({why})", self.name()), probed.is_ok())
     }
 

@@ -120,7 +120,7 @@ fn interrupted_rotation_resumes() {
     let (old, new) = (old(), old().successor(&[1; RANDOM]));
     // One member had used the new key already, and one had not even installed it.
     let cluster = Cluster::start("127.62.4", &[&[&new, &old], &[&old, &new], &[&old]]);
-    assert!(cluster.rotate_to_the_end(0) == new);
+    assert!(cluster.rotate_to_the_end(0) == new, "another key is in use");
     for at in 0..3 {
         let before = Key::from_base64(&cluster.ring(0)[0]).expect("it is a key");
         let next = before.successor(&[2; RANDOM]);
@@ -128,7 +128,7 @@ fn interrupted_rotation_resumes() {
         if at > 0 {
             cluster.step("-use", &next);
         }
-        assert!(cluster.rotate_to_the_end(at) == next);
+        assert!(cluster.rotate_to_the_end(at) == next, "another key is in use");
         let another = cluster.rotate_to_the_end(at);
         assert!(another != next && another.replaces(&next));
     }

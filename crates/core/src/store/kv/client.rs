@@ -340,7 +340,7 @@ impl Client {
     }
 
     fn finish(&mut self, number: u64, outcome: &Outcome) {
-        let clients = self.close(number).map(|question| question.clients).unwrap_or_default();
+        let clients = self.close(number).map_or_default(|question| question.clients);
         self.out.extend(clients.into_iter().map(|id| Output::Done(id, outcome.clone())));
     }
 

@@ -94,7 +94,7 @@ impl Watches {
     /// Ends the watch with this number, if there is one, and returns its waiters.
     pub(super) fn remove_all(&mut self, number: u64) -> BTreeSet<u64> {
         let watch = self.numbers.get(&number).and_then(|scope| self.scopes.get(scope));
-        let waiters = watch.map(|watch| watch.waiters.clone()).unwrap_or_default();
+        let waiters = watch.map_or_default(|watch| watch.waiters.clone());
         for id in &waiters {
             self.remove(*id);
         }

@@ -149,7 +149,7 @@ pub fn decode_meta(bytes: &[u8]) -> BTreeMap<Text, Text> {
 /// Appends metadata for a node with this Serf `protocol`. For protocol 2 it is only the role.
 pub fn encode_meta(tags: &BTreeMap<Text, Text>, protocol: u8, out: &mut Vec<u8>) {
     if protocol < TAGS_PROTOCOL {
-        out.extend_from_slice(tags.get(&b"role"[..]).map(Text::as_bytes).unwrap_or_default());
+        out.extend_from_slice(tags.get(&b"role"[..]).map_or_default(Text::as_bytes));
         return;
     }
     out.push(TAGS);

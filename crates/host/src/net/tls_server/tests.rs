@@ -249,7 +249,7 @@ fn self_signed_server_passes_only_if_it_is_trusted_and_has_its_name_and_dates() 
         let (name, now) =
             (name.try_into().expect("it is a name"), UnixTime::since_unix_epoch(Duration::from_secs(time)));
         let refusal = verifier.verify_server_cert(&own, &[], &name, &[], now).err();
-        let why = refusal.map(|error| explain(&error, Peer::Server)).unwrap_or_default();
+        let why = refusal.map_or_default(|error| explain(&error, Peer::Server));
         assert!(why.contains(expected) && why.is_empty() == expected.is_empty(), "{why}");
     }
 }

@@ -318,7 +318,7 @@ impl<'a> Trial<'a> {
 
     /// A failed request gives the default.
     fn call<T: FromReply + Default>(&mut self, host: HostId, request: &Request) -> Verdict<T> {
-        Ok(self.request(host, request)?.map(|body| decode(&body)).unwrap_or_default())
+        Ok(self.request(host, request)?.map_or_default(|body| decode(&body)))
     }
 
     /// Returns the body of the reply, unless the request fails.

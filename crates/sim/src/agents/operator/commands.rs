@@ -264,7 +264,7 @@ impl Operator<'_> {
         let host = self.hosts[self.rng.below(self.hosts.len())];
         let mut result = self.change_voters(host, request_for("init"))?;
         // An image remembers the hosts that were removed after it was taken.
-        let error = result.as_ref().err().map(Text::to_string).unwrap_or_default();
+        let error = result.as_ref().err().map_or_default(Text::to_string);
         if let Some((names, _)) =
             error.strip_prefix("these members are not alive: ").and_then(|rest| rest.split_once('.'))
         {

@@ -165,7 +165,7 @@ impl Operator<'_> {
                 format!("{} has other keys than the new one", self.name(*host)),
             ));
         }
-        let seats = self.newest_list().map(|list| list.seats).unwrap_or_default();
+        let seats = self.newest_list().map_or_default(|list| list.seats);
         if has_quorum && seats.iter().any(|seat| *seat.name == *self.name(thief).as_bytes()) {
             return Err((Rule::ThiefIsExpelled, format!("the stolen host has a seat: {seats:?}")));
         }

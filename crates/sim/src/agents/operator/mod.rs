@@ -89,7 +89,7 @@ struct Operator<'a> {
 /// Runs so many worlds, and returns whether every rule held in each. The second procedure of each is `focus`, if that is set.
 pub(super) fn campaign(seed: &Seed, worlds: u64, focus: Option<Procedure>, selection: &Selection) -> bool {
     let value = focus.and_then(|procedure| procedure.to_possible_value());
-    let flag = value.map(|value| format!(" --procedure={}", value.get_name())).unwrap_or_default();
+    let flag = value.map_or_default(|value| format!(" --procedure={}", value.get_name()));
     let flags = format!("--operator{flag}");
     let trial = |seed: &Seed, selection: &Selection| run(seed, focus, None, selection);
     let procedures = Procedure::value_variants().iter().map(|procedure| procedure.counter());

@@ -61,7 +61,7 @@ impl SiteWorld<'_> {
     pub(super) fn spawn(&mut self, id: HostId, child: ChildId, spawn: &Spawn) {
         let variable = |wanted: &str| {
             let found = spawn.env.iter().find(|(name, _)| name == wanted.as_bytes());
-            found.map(|(_, value)| String::from_utf8_lossy(value)).unwrap_or_default()
+            found.map_or_default(|(_, value)| String::from_utf8_lossy(value))
         };
         let (command, input) =
             (String::from_utf8_lossy(&spawn.command), String::from_utf8_lossy(&spawn.stdin));

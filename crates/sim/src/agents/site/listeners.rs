@@ -157,7 +157,7 @@ impl SiteWorld<'_> {
         let watcher = &mut self.hosts[id.index()].watcher;
         watcher.partial.clear();
         (watcher.run, watcher.is_streaming) = (run, false);
-        let since = watcher.last_id.as_ref().map(|id| format!("?since={id}")).unwrap_or_default();
+        let since = watcher.last_id.as_ref().map_or_default(|id| format!("?since={id}"));
         let request = format!("GET /v1/events{since} HTTP/1.0\r\nHost: localhost\r\n\r\n");
         self.deliver(id, Input::Conn { conn, event: ConnEvent::Accepted { from: LOCAL } }.into());
         self.deliver(id, Message::Data(conn, request.into_bytes()));

@@ -60,7 +60,7 @@ impl DiskJob {
 impl<L> Host<L> {
     /// Contents of a file as text; empty if there is none.
     pub fn file(&self, path: &str) -> String {
-        self.files.get(path).map(ToString::to_string).unwrap_or_default()
+        self.files.get(path).map_or_default(ToString::to_string)
     }
 
     /// Whether the agent waits for an operation on a file.

@@ -236,7 +236,7 @@ fn session(session: &Session) -> Value {
     json!({
         "ID": session_text(session.id), "Name": session.name.to_string(), "Node": session.node.to_string(),
         "LockDelay": session.lock_delay.as_nanos() as u64, "Behavior": if session.deletes { "delete" } else { "release" },
-        "TTL": session.ttl.map(|ttl| format!("{}s", ttl.as_secs_f64())).unwrap_or_default(),
+        "TTL": session.ttl.map_or_default(|ttl| format!("{}s", ttl.as_secs_f64())),
         "NodeChecks": checks, "ServiceChecks": null, "CreateIndex": session.index, "ModifyIndex": session.index,
     })
 }

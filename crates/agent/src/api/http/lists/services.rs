@@ -104,7 +104,7 @@ impl Selection {
             sorted: ByService::new(self.providers(cx.services)),
             changes: view.history.instance_changes(cx.clock.now),
             began: view.history.observed_since(cx.clock.now).unwrap_or(cx.clock.now.into()),
-            reasons: status.map(|status| Reasons::new(&status.faults)).unwrap_or_default(),
+            reasons: status.map_or_default(|status| Reasons::new(&status.faults)),
             clock: cx.clock,
         }))
     }

@@ -76,7 +76,7 @@ impl Expulsion {
 
     /// The hosts that are still barred, and those of `next` if that seal is finished.
     pub(super) fn barred_with(&self, next: Option<&Seal>, cx: &Cx<'_>) -> Vec<Vec<u8>> {
-        let added = next.filter(|seal| seal.is_finished).map(|seal| &seal.hosts[..]).unwrap_or_default();
+        let added = next.filter(|seal| seal.is_finished).map_or_default(|seal| &seal.hosts[..]);
         let mut hosts = self.barred.clone();
         hosts.retain(|host| !added.contains(host) && cx.node.barred().any(|name| **name == **host));
         hosts.extend_from_slice(added);
@@ -117,8 +117,7 @@ impl Expulsion {
         let is_stolen = |name: &Text| {
             stolen.is_some_and(|seal| !seal.is_finished) || Presence::of(name, cx.node) != Presence::Running
         };
-        let stolen: Vec<Text> =
-            stolen.map(Seal::names).unwrap_or_default().into_iter().filter(is_stolen).collect();
+        let stolen: Vec<Text> = stolen.map_or_default(Seal::names).into_iter().filter(is_stolen).collect();
         let absent = [&stolen[..], &request.ignored].concat();
         let needs_recovery = lacks_quorum_without(&absent, cx.voters);
         let seated: Vec<Text> = stolen.iter().filter(|name| cx.voters.has_seat(name)).cloned().collect();

@@ -108,11 +108,11 @@ impl Index {
         }
         let states = [before.as_ref(), now.as_ref()];
 
-        let [old, new] = states.map(|state| state.map(|state| state.own_claims(slot)).unwrap_or_default());
+        let [old, new] = states.map(|state| state.map_or_default(|state| state.own_claims(slot)));
         old.difference(&new).for_each(|claim| self.edit(Edit::Remove, claim));
         new.difference(&old).for_each(|claim| self.edit(Edit::Add, claim));
 
-        let [old, new] = states.map(|state| state.map(|state| state.offers(slot)).unwrap_or_default());
+        let [old, new] = states.map(|state| state.map_or_default(|state| state.offers(slot)));
         for (edit, offers, others) in [(Edit::Remove, &old, &new), (Edit::Add, &new, &old)] {
             for (_, offer) in offers.iter().enumerate().filter(|(at, offer)| others.get(*at) != Some(*offer))
             {

@@ -310,7 +310,7 @@ mod tests {
             checks.on_result(if result == '+' { Ok(()) } else { Err(CheckFailure::Status(127)) }, &settings);
             times.push(now / SECOND);
         }
-        (times, checks.failure(CheckKind::Host).map(ToString::to_string).unwrap_or_default())
+        (times, checks.failure(CheckKind::Host).map_or_default(ToString::to_string))
     }
 
     #[test]

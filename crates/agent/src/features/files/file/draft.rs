@@ -96,7 +96,7 @@ impl GeneratedFile {
         };
 
         let Rendered { contents, chosen, extras, .. } = self.render_what_it_reads(&form, now, cx);
-        let rendered = contents.as_ref().map(|contents| contents.bytes.clone()).unwrap_or_default();
+        let rendered = contents.as_ref().map_or_default(|contents| contents.bytes.clone());
         let contents = self.complete(&form, contents, &extras, now, cx)?;
 
         // A template may read a service and then drop all its instances, so only a render without them can tell.

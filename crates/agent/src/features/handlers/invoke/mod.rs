@@ -81,7 +81,7 @@ impl Handlers {
     /// Gives an event to every handler whose filter matches it.
     pub(super) fn on_event(&mut self, event: &Event, cx: &mut Cx<'_>) {
         let wanted = self.queues_for(|filter| filter.matches(event));
-        if let Some(job) = Some(event).filter(|_| !wanted.is_empty()).and_then(Job::new)
+        if let Some(job) = (!wanted.is_empty()).then_some(event).and_then(Job::new)
             && !self.is_redelivered(&job, cx)
         {
             self.begin(wanted, &job, cx);

@@ -129,7 +129,7 @@ impl Run {
             let whole = explained(failure.clone(), end.output);
             cx.log(Level::Err, "agent", &format!("Error invoking script '{command}': {whole}"));
             // The reason goes to the host that sent the query.
-            let output = end.status.map(|status| redacted(status, end.output)).unwrap_or_default();
+            let output = end.status.map_or_default(|status| redacted(status, end.output));
             *failure = explained(std::mem::take(failure), &output);
         }
         if end.output_total > end.output.len() as u64 {

@@ -149,7 +149,7 @@ impl Drains {
         let kind = if kind == DrainKind::OneRegistration { self.kind(target).unwrap_or(kind) } else { kind };
         let new = SavedDrain::new(now);
         let saved = if let Some(id) = target.strip_prefix(INSTANCE_MARK) {
-            let mut followed = self.instances.get(id).map(|known| known.followed(id)).unwrap_or_default();
+            let mut followed = self.instances.get(id).map_or_default(|known| known.followed(id));
             followed.insert(named.trim_start_matches(INSTANCE_MARK).to_owned());
 
             let saved = self.instances.entry(id.to_owned()).or_insert(new);

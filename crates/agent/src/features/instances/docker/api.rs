@@ -54,9 +54,7 @@ impl Daemon {
         };
         let podman = version("libpod-api-version:").map(|(major, _)| major);
         Daemon {
-            prefix: version("api-version:")
-                .map(|(major, minor)| format!("/v{major}.{minor}"))
-                .unwrap_or_default(),
+            prefix: version("api-version:").map_or_default(|(major, minor)| format!("/v{major}.{minor}")),
             podman: podman.or(["libpod", "podman"].iter().any(|name| text.contains(name)).then_some(0)),
         }
     }
@@ -69,7 +67,7 @@ impl Query {
             Query::Libpod(id) => format!("/v4.0.0/libpod/containers/{}/json", encoded(id)),
             Query::Events { since } => {
                 let filters = serde_json::json!({"type": ["container"], "event": EVENTS}).to_string();
-                let since = since.map(|since| format!("&since={since}")).unwrap_or_default();
+                let since = since.map_or_default(|since| format!("&since={since}"));
                 format!("{prefix}/events?filters={}{since}", encoded(&filters))
             }
             Query::List => format!("{prefix}/containers/json?all=1"),

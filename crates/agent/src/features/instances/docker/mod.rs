@@ -66,7 +66,7 @@ impl Docker {
                 .iter()
                 .position(|(known, _)| known == socket)
                 .or_else(|| old.iter().position(|(known, _)| !sockets.contains(known)));
-            let containers = at.map(|at| old.remove(at).1).unwrap_or_default();
+            let containers = at.map_or_default(|at| old.remove(at).1);
             self.engines.push(Engine::new(socket.clone(), *trusts_images, self.next_numbers, containers));
             self.next_numbers += REQUEST_NUMBERS;
         }

@@ -196,7 +196,7 @@ impl Site {
     fn shown(&self) -> String {
         let admitted = self.host.discovered.iter().flatten().map(|rule| {
             let Source::Container { state, .. } = &rule.source else { return "registered".to_owned() };
-            let address = rule.endpoint.address.map(|ip| format!("{ip}:")).unwrap_or_default();
+            let address = rule.endpoint.address.map_or_default(|ip| format!("{ip}:"));
             let tags = rule
                 .endpoint
                 .service

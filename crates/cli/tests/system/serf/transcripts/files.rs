@@ -25,7 +25,7 @@ pub(super) fn files(runtime: Runtime) -> Vec<String> {
             let mut next = {
                 // Empty files are not shown.
                 let expected = replay.expected();
-                let path = args.rsplit_once('=').map(|(_, path)| path).unwrap_or_default();
+                let path = args.rsplit_once('=').map_or_default(|(_, path)| path);
                 if expected.contains("unexpected end of JSON input") {
                     host.write(path, "");
                 } else if line.ends_with("-tags-file=tags.json")
