@@ -167,14 +167,15 @@ pub fn handlers(bytes: &[u8]) {
     let filter = handler.filter.words().collect::<Vec<_>>().join(&b","[..]);
     let timeout = format!("{}ns", handler.timeout.unwrap_or_default().as_nanos());
     let Handler { queue, concurrency, .. } = handler;
-    let options = format!("{{timeout={timeout},queue={queue},concurrency={concurrency}}}");
+    let limit = queue.map_or_default(|queue| format!("queue={queue},"));
+    let options = format!("{{timeout={timeout},{limit}concurrency={concurrency}}}");
     let line = [options.as_bytes(), &filter, b"=", &handler.command].concat();
     assert_eq!(Handler::parse(&line).as_ref(), Ok(&handler));
     let fields = HandlerSpec::Fields {
         filter: filter.into(),
         command: Text::from(&handler.command[..]),
         timeout: Some(timeout.into()),
-        queue: Some(queue as i64),
+        queue: queue.map(|queue| queue as i64),
         concurrency: Some(concurrency as i64),
         again: false,
     };

@@ -209,9 +209,9 @@ pub struct Handler {
     pub command: Vec<u8>,
     /// Time limit, after which a script and all processes that it started are ended; `None` for no limit.
     pub timeout: Option<Duration>,
-    /// Number of events that may wait for this handler, from 1 to [`HANDLER_QUEUE_MAX`]; the oldest are dropped. By
-    /// default it is `usize::MAX`, and only their bytes are bounded.
-    pub queue: usize,
+    /// Number of events that may wait for this handler, from 1 to [`HANDLER_QUEUE_MAX`]; the oldest are dropped. With
+    /// `None`, only their bytes are bounded.
+    pub queue: Option<usize>,
     /// Number of scripts of this handler that may run at once, from 1 to [`HANDLER_CONCURRENCY_MAX`]. With 1, they take
     /// turns with the scripts of other handlers. With more, a script starts as soon as there is an event, so events are
     /// not handled in order, neither within this handler nor relative to others.
@@ -326,9 +326,10 @@ impl Handler {
             })?,
             command: command.to_vec(),
             timeout: options.timeout().map_err(refused)?,
-            queue: bounded("queue", options.queue, usize::MAX, HANDLER_QUEUE_MAX).map_err(refused)?,
-            concurrency: bounded("concurrency", options.concurrency, 1, HANDLER_CONCURRENCY_MAX)
-                .map_err(refused)?,
+            queue: bounded("queue", options.queue, HANDLER_QUEUE_MAX).map_err(refused)?,
+            concurrency: bounded("concurrency", options.concurrency, HANDLER_CONCURRENCY_MAX)
+                .map_err(refused)?
+                .unwrap_or(1),
             again: options.again == Some(true),
         })
     }
@@ -380,10 +381,10 @@ impl Options {
     }
 }
 
-fn bounded(name: &str, value: Option<i64>, default: usize, max: usize) -> Result<usize, String> {
-    let Some(value) = value else { return Ok(default) };
+fn bounded(name: &str, value: Option<i64>, max: usize) -> Result<Option<usize>, String> {
+    let Some(value) = value else { return Ok(None) };
     let value = usize::try_from(value).ok().filter(|value| (1..=max).contains(value));
-    value.ok_or_else(|| format!("option '{name}' must be a number from 1 to {max}"))
+    value.map(Some).ok_or_else(|| format!("option '{name}' must be a number from 1 to {max}"))
 }
 
 /// Name of the first option, if the text begins with options: a brace, a name and `=`, without white space between
@@ -522,17 +523,17 @@ mod tests {
     fn options_stand_before_the_filter() {
         let parse = |text: &str| Handler::parse(text.as_bytes()).expect("the handler is valid");
         let plain = parse("user:a=x.sh --b=c");
-        assert_eq!((plain.timeout, plain.queue, plain.concurrency), (None, usize::MAX, 1));
+        assert_eq!((plain.timeout, plain.queue, plain.concurrency), (None, None, 1));
         for text in [
             "{timeout=1m30s,queue=64,concurrency=4}user:a=x.sh --b=c",
             "{concurrency=4, queue = 64 ,timeout=90s }user:a=x.sh --b=c",
         ] {
             let timeout = Some(Duration::from_secs(90));
-            assert_eq!(parse(text), Handler { timeout, queue: 64, concurrency: 4, ..plain.clone() });
+            assert_eq!(parse(text), Handler { timeout, queue: Some(64), concurrency: 4, ..plain.clone() });
         }
         assert_eq!(parse("{timeout=0}user:a=x.sh --b=c"), plain);
-        assert_eq!(parse("{queue=1}x.sh"), Handler { queue: 1, ..parse("x.sh") });
-        assert_eq!(parse("{queue=1}{ x; }"), Handler { queue: 1, ..parse("{ x; }") });
+        assert_eq!(parse("{queue=1}x.sh"), Handler { queue: Some(1), ..parse("x.sh") });
+        assert_eq!(parse("{queue=1}{ x; }"), Handler { queue: Some(1), ..parse("{ x; }") });
         assert_eq!(parse("user:a={timeout=5s}x").command, b"{timeout=5s}x");
     }
 

@@ -148,7 +148,7 @@ impl HandlerQueue {
 
     /// Appends the job of an event. Returns the jobs that were dropped to make room.
     pub(super) fn push(&mut self, waiting: Waiting, cx: &mut Cx<'_>) -> Vec<Waiting> {
-        let dropped = self.queue.push(waiting, self.handler.queue);
+        let dropped = self.queue.push(waiting, self.handler.queue.unwrap_or(usize::MAX));
         let count = dropped.len() as u64;
         self.counts.dropped += count;
         cx.counters.handlers_dropped += count;
