@@ -265,7 +265,7 @@ record! {
         port: Positive {} needs PROMETHEUS_FORMAT,
         /// Domain to append to names, for the hosts format
         domain: Text {} needs HOSTS_FORMAT,
-        /// Permissions of a newly created file, in octal; 0600 by default if its template reads keys
+        /// Permissions of a new file, and the most that an existing one keeps, in octal; 0600 by default if its template reads keys
         mode: Text { default: "0644" },
         /// Command that validates the new file before it is installed; {} is replaced by its path
         check: Text {},

@@ -1,4 +1,4 @@
-//! Generated files with an `owner` or a `group`.
+//! Generated files with an `owner`, a `group` or a `mode`.
 //!
 //! Their directory often belongs to that user, who could put a link to any other file in their place. Invariant: no file is given
 //! away through a symbolic or a hard link.
@@ -31,6 +31,13 @@ pub(crate) fn gid(name: &str) -> Result<u32, String> {
 
 /// Like [`file_ops::work_on`]. A read applies the ownership too, because the contents may be right already.
 pub(crate) fn work_on(path: &Path, op: FileOp<'_>, ownership: &Ownership) -> Result<Option<Vec<u8>>, String> {
+    if !ownership.has_owner() {
+        if let (Some(mode), FileOp::Read | FileOp::Replace { .. }) = (ownership.mode, op) {
+            narrow(path, mode)?;
+        }
+        return file_ops::work_on(path, op);
+    }
+
     let (user, group) =
         (ownership.user.as_deref().map(uid).transpose()?, ownership.group.as_deref().map(gid).transpose()?);
     let apply = |file: &File| apply(file, (user, group), ownership.mode);
@@ -59,6 +66,25 @@ pub(crate) fn work_on(path: &Path, op: FileOp<'_>, ownership: &Ownership) -> Res
     }
 }
 
+/// Takes the permissions that `mode` lacks from an existing file. It adds none, because an operator may have withdrawn them.
+fn narrow(path: &Path, mode: u32) -> Result<(), String> {
+    let excess = 0o777 & !mode;
+    let narrow = || {
+        let entry = Entry::target(path)?;
+        if !entry.metadata()?.is_some_and(|found| found.is_file() && found.mode() & excess != 0) {
+            return Ok(());
+        }
+
+        let file = entry.open(OFlags::RDONLY)?;
+        let found = file.metadata()?;
+        if !entry.is_only_name(&found)? {
+            return Err(io::Error::other("it has a hard link (remove that, or run chmod yourself)"));
+        }
+        file.set_permissions(Permissions::from_mode(found.mode() & 0o7777 & !excess))
+    };
+    existing(narrow()).map(drop).map_err(|error| path_error("chmod", path, &error))
+}
+
 fn open(entry: &Entry) -> io::Result<File> {
     let refusal = || {
         io::Error::other(
@@ -83,5 +109,30 @@ fn apply(file: &File, (user, group): (Option<u32>, Option<u32>), mode: Option<u3
     match mode.unwrap_or(if group.is_some() { present | 0o040 } else { present }) {
         wanted if wanted == present => Ok(()),
         wanted => file.set_permissions(Permissions::from_mode(wanted)).map_err(Failure::of("chmod")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::files::tests::TempDir;
+    use std::fs;
+    use villein_agent::io::Contents;
+
+    #[test]
+    fn mode_narrows_an_existing_file_and_never_widens_one() {
+        let replace = |mode| FileOp::Replace { old: Some(Contents(b"old")), new: Contents(b"new"), mode };
+        for (present, mode, expected) in [(0o644, 0o600, 0o600), (0o600, 0o644, 0o600), (0o664, 0o750, 0o640)]
+        {
+            for op in [FileOp::Read, replace(mode)] {
+                let dir = TempDir::new();
+                let path = dir.with("file", "old");
+                fs::set_permissions(&path, Permissions::from_mode(present)).expect("it is ours");
+
+                let ownership = Ownership { user: None, group: None, mode: Some(mode) };
+                assert!(work_on(&path, op, &ownership).is_ok());
+                assert_eq!(fs::metadata(&path).expect("it exists").mode() & 0o777, expected, "{op:?}");
+            }
+        }
     }
 }

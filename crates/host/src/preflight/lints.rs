@@ -92,17 +92,16 @@ fn of_machine(file: &File) -> Vec<Problem> {
     found
 }
 
-/// Judges a file that gets values of the store. It keeps the mode that it has, so the private default does not protect it.
+/// Judges a file that gets values of the store. Without a `mode` it keeps its own, so the private default does not protect it.
 fn exposes_values(spec: &RawFile) -> Option<Flaw> {
-    let (path, sets_mode) = (spec.path.as_ref()?, spec.owner.is_some() || spec.group.is_some());
-    let mode = spec.mode.as_ref().and_then(|mode| u32::from_str_radix(&mode.to_string(), 8).ok());
-    if mode.is_some_and(|mode| sets_mode || mode & 0o004 != 0) || !files::is_world_readable(path) {
+    let path = spec.path.as_ref()?;
+    if spec.mode.is_some() || !files::is_world_readable(path) {
         return None;
     }
     let template =
         spec.template.as_ref().and_then(|path| Template::read(path, &files::read_existing(path).ok()?).ok());
     let reason = format!("{} gets values of the store, and every user can read it", path.display());
-    let remedy = "run chmod o-r on it, or set \"mode\": \"0644\" if the values are not secret";
+    let remedy = "set \"mode\": \"0600\", or \"0644\" if the values are not secret";
     (spec.key.is_some() || reads_values(&template?)).then(|| Flaw::new(reason, remedy))
 }
 

@@ -129,9 +129,14 @@ impl FileRule {
         self.spec.probe_backends == Some(true)
     }
 
+    /// Whether its entry says who may read it.
+    pub(crate) fn has_mode(&self) -> bool {
+        self.spec.mode.is_some()
+    }
+
     /// Its mode if it has values of the store.
     pub(crate) fn private_mode(&self) -> u32 {
-        if self.spec.mode.is_some() { self.plan.mode } else { PRIVATE_MODE }
+        if self.has_mode() { self.plan.mode } else { PRIVATE_MODE }
     }
 
     /// Domain that a hosts file adds to the names.
@@ -185,7 +190,7 @@ pub(crate) fn parse(spec: &RawFile) -> Result<FileRule, Diagnostic> {
             settle.map_err(|_| Diagnostic::fatal("settle", "must not be negative"))?,
         ),
         keep_last,
-        ownership: (user.is_some() || group.is_some()).then(|| Ownership {
+        ownership: (user.is_some() || group.is_some() || spec.mode.is_some()).then(|| Ownership {
             user,
             group,
             mode: spec.mode.as_ref().map(|_| mode),

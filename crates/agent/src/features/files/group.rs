@@ -616,7 +616,7 @@ pub(crate) fn start_operation(
             let change = Overwrite {
                 old: FileContents(old.0.to_vec()),
                 new: FileContents(new.0.to_vec()),
-                is_owned: ownership.is_some(),
+                is_owned: ownership.is_some_and(|ownership| ownership.has_owner()),
             };
             cx.out.overwrite_file(id, path, change);
         }

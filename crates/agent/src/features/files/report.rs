@@ -243,12 +243,10 @@ impl<'a> Report<'a> {
         Some(&file.rule.source)
     }
 
-    /// The files that get values of the store, unless their `mode` declares those public.
+    /// The files that get values of the store, and whose permissions no `mode` settles.
     pub(crate) fn private_paths(self) -> impl Iterator<Item = &'a PathBuf> {
         let files = self.0.groups.files();
-        files
-            .filter(|file| file.lookups.is_some() && file.rule.private_mode() & 0o004 == 0)
-            .map(|file| &file.rule.plan.path)
+        files.filter(|file| file.lookups.is_some() && !file.rule.has_mode()).map(|file| &file.rule.plan.path)
     }
 
     /// The files that have cached values, each with the oldest failure to refresh one.

@@ -1,6 +1,6 @@
 //! Finds the files that a reload would give their first encrypted value, although every user can read them.
 //!
-//! An existing file keeps its mode, so the entry's `mode` does not protect it. Invariant: a file that has had those values
+//! Without a `mode`, an existing file keeps its own, because a service may depend on it. Invariant: a file that has had those values
 //! before is not judged, because the reload exposes nothing there.
 
 use super::findings::{Findings, HarmKind};
@@ -57,7 +57,7 @@ impl Exposure {
             let shown = escape::line(path);
             let why = if self.public.is_some() {
                 format!(
-                    "every user can read it, because an existing file keeps its mode: run 'chmod o-r {}'",
+                    "every user can read it: set \"mode\": \"0600\" for the file, or run 'chmod o-r {}'",
                     argument(path)
                 )
             } else {
@@ -80,9 +80,6 @@ fn is_at_risk(effect: &FileEffect, rule: &FileRule) -> bool {
         // It is written as soon as the reason ends, and no preview precedes that.
         Fate::Held(_) => effect.is_redefined || effect.was_unverified,
     };
-    let is_meant_to_be_private = rule.private_mode() & 0o004 == 0;
-    // With an owner or a group, the mode also applies to an existing file.
-    let gets_its_mode = rule.ownership.as_ref().is_some_and(|ownership| ownership.mode.is_some());
 
-    effect.gains_secret && effect.old.is_some() && is_written && is_meant_to_be_private && !gets_its_mode
+    effect.gains_secret && effect.old.is_some() && is_written && !rule.has_mode()
 }

@@ -144,17 +144,17 @@ fn first_secret_for_a_file_that_every_user_can_read_is_harm() {
     write(host, "later.j2", "{{ kv('secret/later', 'none') }}\n");
     write_public(host, "app.env", "");
     for entry in [
-        json!({"template": "DIR/key.j2", "mode": "0600"}),
+        json!({"template": "DIR/key.j2"}),
         json!({"template": "DIR/tree.j2"}),
         json!({"template": "DIR/later.j2"}),
-        json!({"key": "secret/db", "mode": "0640"}),
+        json!({"key": "secret/db"}),
     ] {
         assert_harm(host, &with_file(entry), "file-exposes-secret");
         assert_eq!(host.dir.read("app.env"), "");
     }
 
     // The file is held until a later reload brings the key.
-    let entry = json!({"template": "DIR/key.j2", "mode": "0600"});
+    let entry = json!({"template": "DIR/key.j2"});
     let mut keyless = with_file(entry.clone());
     keyless["kv_keys"] = json!([]);
     configure(host, &keyless);
@@ -176,14 +176,23 @@ fn file_that_every_user_can_read_is_no_harm_unless_a_secret_is_new_to_it() {
     write(host, "app.j2", "{{ kv('secret/db') }}\n");
     assert_applied(host, &with_file(json!({"template": "DIR/app.j2", "mode": "0644"})));
     write(host, "app.j2", "password={{ kv('secret/db') }}\n");
-    assert_applied(host, &with_file(json!({"template": "DIR/app.j2", "mode": "0600"})));
+    assert_applied(host, &with_file(json!({"template": "DIR/app.j2"})));
+}
 
-    // With an owner, the mode applies to the existing file.
-    let found = || fs::metadata(host.dir.path("app.env")).expect("it exists");
-    write(host, "app.j2", "{{ kv('secret/other', 'none') }}\n");
-    let owner = found().uid().to_string();
-    assert_applied(host, &with_file(json!({"template": "DIR/app.j2", "mode": "0600", "owner": owner})));
-    assert_eq!(found().mode() & 0o777, 0o600);
+#[test]
+fn mode_protects_an_existing_file_but_a_dry_run_changes_nothing() {
+    let host = &holder("127.135.25.1");
+    let mode = || fs::metadata(host.dir.path("app.env")).expect("it exists").mode() & 0o777;
+    write_public(host, "app.env", "");
+    write(host, "app.j2", "{{ kv('secret/db') }}\n");
+    let settings = with_file(json!({"template": "DIR/app.j2", "mode": "0600"}));
+
+    configure(host, &settings);
+    villein(host, "reload -dry-run");
+    assert_eq!(mode(), 0o644);
+
+    assert_applied(host, &settings);
+    assert_eq!((mode(), host.dir.read("app.env").trim()), (0o600, SECRET));
 }
 
 #[test]
