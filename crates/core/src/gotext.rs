@@ -6,7 +6,9 @@
 
 use crate::character;
 use crate::time::Duration;
+use regex::Regex;
 use std::fmt::Write;
+use std::sync::LazyLock;
 
 /// `bytes` in double quotes, with Go's escapes; bytes that are not UTF-8 become `\xNN`.
 pub fn quote(bytes: &[u8]) -> String {
@@ -214,12 +216,13 @@ fn push_escaped(quoted: &mut String, character: char) {
 }
 
 /// Whether the character is a letter, mark, number, punctuation, symbol, or the ASCII space.
-///
-/// The standard library has this table for its own escapes. The character is tested behind another one, because marks
-/// are escaped only at the beginning of a text.
 fn is_printable(character: char) -> bool {
-    let behind: [char; 2] = ['a', character];
-    matches!(character, '\'' | ' ') || String::from_iter(behind).escape_debug().count() == 2
+    static PRINTABLE: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"[\pL\pM\pN\pP\pS]").expect("the class is valid"));
+    if character.is_ascii() {
+        return !character.is_ascii_control();
+    }
+    PRINTABLE.is_match(character.encode_utf8(&mut [0; 4]))
 }
 
 #[cfg(test)]

@@ -101,7 +101,8 @@ impl Service {
             return None;
         }
         let options = ParsingOptions::new().mdns(true).with_derived_budget(bytes.len());
-        let packet = Packet::parse_with(bytes, options).ok()?;
+        // The mode for multicast refuses names that are not UTF-8, which a Serf node may have.
+        let packet = Packet::parse_with(bytes, options).or_else(|_| Packet::parse(bytes)).ok()?;
         // Only the response code of the header counts (RFC 6762, 18.11). The parser combines it with a part of the OPT
         // record's TTL, in which some responders store an ordinary TTL.
         let response_code = bytes[3] & 0x0f;

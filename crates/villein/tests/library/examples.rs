@@ -25,13 +25,10 @@ impl Drop for Process {
 
 fn run(example: &str, args: &[&str], number: usize, lines: Sender<Line>) -> Process {
     let tests = env::current_exe().expect("this test has a path");
-    let path =
-        tests.ancestors().nth(2).expect("it is below the target directory").join("examples").join(example);
-    let mut child = Command::new(path)
-        .args(args)
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("the examples are built: add --examples");
+    // Cargo has no variable for an example, and does not promise how deep a test's binary lies.
+    let path = tests.ancestors().map(|dir| dir.join("examples").join(example)).find(|path| path.exists());
+    let mut command = Command::new(path.expect("the examples are built: add --examples"));
+    let mut child = command.args(args).stdout(Stdio::piped()).spawn().expect("it can be started");
     let output = BufReader::new(child.stdout.take().expect("it is piped"));
     thread::spawn(move || {
         output.lines().map_while(Result::ok).try_for_each(|line| lines.send((number, line)))

@@ -129,6 +129,11 @@ impl FileRule {
         self.spec.probe_backends == Some(true)
     }
 
+    /// Whether its entry has an `owner` or a `group`.
+    pub(crate) fn has_owner(&self) -> bool {
+        self.ownership.as_ref().is_some_and(Ownership::has_owner)
+    }
+
     /// Whether its entry says who may read it.
     pub(crate) fn has_mode(&self) -> bool {
         self.spec.mode.is_some()

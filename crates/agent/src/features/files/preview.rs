@@ -174,12 +174,13 @@ impl Report<'_> {
             ..FileEffect::default()
         };
 
+        // A read with the rule would apply its `mode`. With an owner, it also finds the links that a write would refuse.
         FilePreview {
             stage: Stage::ReadFile(start_operation(
                 OWNER,
                 rule.plan.path.clone(),
                 FileOp::Read,
-                Some(rule),
+                Some(rule).filter(|rule| rule.has_owner()),
                 cx,
             )),
             proposed,
