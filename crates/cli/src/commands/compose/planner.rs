@@ -348,7 +348,7 @@ impl<'a> Planner<'a, '_> {
     fn irreversible(&self, old: &[Container]) -> Option<String> {
         let lost = old.iter().find(|one| !self.args.force && docker::image(&one.image).is_null())?;
         Some(format!(
-            "the image of {} is gone, so it could not be restored if the new one fails: pass -force. \
+            "the image of {} is gone, so it could not be restored if the new one fails: pass -force to accept that. \
              To keep the image next time, build with 'villein compose rollout -build'",
             lost.name()
         ))

@@ -8,7 +8,9 @@ use super::container::Container;
 use super::docker;
 use crate::commands::Outcome;
 
+/// Creates it under a temporary name, which the container that has replaced it may keep for now.
 pub(super) fn create(old: &Container) -> Outcome {
+    let temporary = temporary_name(old);
     let networks = old.network_settings["Networks"].as_object().into_iter().flatten();
     let is_first = |name: &str, network: &Value| {
         let mode = &old.host_config["NetworkMode"];
@@ -21,11 +23,21 @@ pub(super) fn create(old: &Container) -> Outcome {
     for (name, network) in first {
         request["NetworkingConfig"]["EndpointsConfig"][name] = endpoint(network);
     }
-    docker::post(&format!("/containers/create?name={}", old.name()), &request)?;
+    docker::post(&format!("/containers/create?name={temporary}"), &request)?;
     further.into_iter().try_for_each(|(_, network)| {
         let path = format!("/networks/{}/connect", network["NetworkID"].as_str().unwrap_or_default());
-        docker::post(&path, &json!({"Container": old.name(), "EndpointConfig": endpoint(network)}))
+        docker::post(&path, &json!({"Container": temporary, "EndpointConfig": endpoint(network)}))
     })
+}
+
+/// Gives a container from [`create`] its own name.
+pub(super) fn rename(old: &Container) -> Outcome {
+    docker::docker(&["rename", &temporary_name(old), old.name()]).map(drop)
+}
+
+/// Compose has the same form for a container that it is recreating.
+fn temporary_name(old: &Container) -> String {
+    format!("{:.12}_{}", old.id, old.name())
 }
 
 fn endpoint(network: &Value) -> Value {

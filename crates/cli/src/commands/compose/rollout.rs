@@ -443,33 +443,47 @@ impl<W: Write> Rollout<'_, W> {
             // Only these containers may still lead to its anonymous volumes.
             return Err(Failure::AlreadyReported);
         }
-        if !is_in_place {
-            self.revive(step, has_drained)?;
-        }
-        if !new.is_empty() {
-            // Some may be in service. In place, they are in the way of the old ones even then.
-            match self.drain(&new, false) {
-                Err(error) if is_in_place => self.report_error(step.name, "warning", error)?,
-                drained => drained?,
-            }
-            report(&mut self.out, step.name, format!("removing {}", listed(&new)))?;
-            self.stop(step.name, &new)?;
-            docker::apply("rm", &new)?;
-        }
+
+        // The old containers exist again before the new ones go, so that an anonymous volume always has one that leads to it.
+        let present = self.look(step.name)?;
+        let gone: Vec<&Container> = step.plan.old.iter().filter(|old| !old.is_among(&present)).collect();
+        gone.iter().copied().try_for_each(restore::create)?;
         if is_in_place {
-            self.revive(step, has_drained)?;
+            self.remove_failed(step, &new)?;
+        }
+        gone.into_iter().try_for_each(restore::rename)?;
+
+        self.revive(step, has_drained)?;
+        if !is_in_place {
+            self.remove_failed(step, &new)?;
         }
         Err(Failure::AlreadyReported)
     }
 
-    /// Has the old containers run and serve, whatever has become of them.
+    fn remove_failed(&mut self, step: &Step<'_>, new: &[Container]) -> Outcome {
+        if new.is_empty() {
+            return Ok(());
+        }
+
+        // Some may be in service. In place, they are in the way of the old ones even then.
+        match self.drain(new, false) {
+            Err(error) if step.action == Action::Recreate => {
+                self.report_error(step.name, "warning", error)?
+            }
+            drained => drained?,
+        }
+        report(&mut self.out, step.name, format!("removing {}", listed(new)))?;
+        self.stop(step.name, new)?;
+        docker::apply("rm", new)
+    }
+
+    /// Has the old containers, or their copies, run and serve.
     fn revive(&mut self, step: &Step<'_>, has_drained: bool) -> Outcome {
         let (Step { name, plan, .. }, present) = (step, self.look(step.name)?);
         let mut down = plan.old.clone();
         down.retain(|old| !present.iter().any(|one| one.id == old.id && one.is_running()));
         if !down.is_empty() {
             report(&mut self.out, name, format!("restoring {}", listed(&down)))?;
-            down.iter().filter(|old| !old.is_among(&present)).try_for_each(restore::create)?;
             let mut all = self.look(name)?;
             // Compose also copies secrets into them, and runs hooks. But it may fail for the same reason as before.
             let started = self.project.up(name, all.len(), &["--no-recreate"]);

@@ -74,6 +74,28 @@ fn failed_recreation_restores_the_old_container_across_a_restart_of_the_agent() 
     host.awaits("villein status");
 }
 
+#[test]
+fn rollback_that_is_killed_loses_no_anonymous_volume() {
+    let Some((images, host)) = host(53) else { return };
+    let web = json!({"command": ["sh", "-c", "test ${V} = 1 && exec server"], "volumes": ["/data"]});
+    write_project(&host, &images, json!({"services": {"web": web}}));
+    host.set("V=1");
+    host.exits(0, "docker compose up -d && docker compose exec -T web touch /data/kept");
+
+    for step in ["web: removing", "web: restoring"] {
+        host.awaits("villein services web");
+        let mut command = host.command("V=2 exec villein compose rollout -grace=0s -recreate");
+        command.process_group(0);
+        let mut rollout = Agent::spawn(command, "rollout");
+        rollout.wait_for(step);
+        signal_group(&rollout, Signal::SIGKILL);
+        rollout.wait();
+
+        // A command of the killed rollout may still run, and holds its lock.
+        host.exits(0, "flock . docker compose up -d && docker compose exec -T web test -e /data/kept");
+    }
+}
+
 /// Only the containerd image store deletes the old image in a build. With the classic one, this tests the tag.
 #[test]
 fn failed_build_in_place_restores_the_old_image_and_a_later_rollout_removes_its_tag() {

@@ -7,7 +7,7 @@ use crate::harness::booted::{docker, docker_output};
 use crate::support::{Agent, Printed, Program, TempDir, run, wait_until};
 use serde_json::json;
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
 
@@ -41,6 +41,7 @@ impl Host {
         for directory in ["srv/shop", "srv/villein", "etc", "cli-plugins", "bin", "tls"] {
             fs::create_dir_all(dir.path(directory)).expect("the directory is writable");
         }
+        fs::set_permissions(dir.path("etc"), fs::Permissions::from_mode(0o750)).expect("it is this test's");
         symlink(compose, dir.path("cli-plugins/docker-compose")).expect("the directory is writable");
         symlink(Program::Villein.path(), dir.path("bin/villein")).expect("the directory is writable");
         let relay = Relay::new(dir.path("docker.sock"), &format!("com.docker.compose.project={name}"));
