@@ -162,7 +162,7 @@ fn member_absent_during_rotation_rejoins() {
     cluster.kill(3);
     let printed = cluster.rotate(1, &[]);
     assert_eq!(printed.status, Some(1), "{printed:?}");
-    assert!(printed.stdout.contains("need it to rejoin: v3\n"), "{printed:?}");
+    assert!(printed.stdout.contains("need it to rejoin: v3 (failed)\n"), "{printed:?}");
     assert!(cluster.ring(0).len() == 2 && cluster.ring(0)[1] == OLD);
     let used = cluster.ring(0)[0].clone();
 

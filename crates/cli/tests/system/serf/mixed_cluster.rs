@@ -182,7 +182,7 @@ fn both_command_lines_print_the_same(agents: &[Option<Agent>]) {
         &["members", "-name=g2", "-format=json"],
         &["members", "-status=left"],
         &["members", "-format=xml"],
-        &["event", "same", "payload"],
+        &["event", "-coalesce=true", "same", "payload"],
         &["event"],
         &["query", "-timeout=1s", "nobody-answers"],
         &["query", "-timeout=1s", "-format=json", "-node=v1", "whoami", "x"],

@@ -63,6 +63,9 @@ const SHARED_CHECK: &[u8] = b"\x01\x03job\xa6\xcc\x9d\xbb\x8f\xc7\x9a\xc6\x75";
 pub(crate) fn assert_state_is_kept(site: &Site, rel2: &Agent) {
     site.assert_session_holds_its_lock("released", "rel2", 13);
     site.shows(rel2, "members -status=alive -name=rel1", "dc=東京,rack=7,");
+
+    // After a reboot, a registration without a check is in service once its port is open.
+    let _exporter = site.listen(1, 9115);
     for instance in ["rel1:9001 (cart-1)", "rel1:8090 (green) out: drained\n", "probe  rel1:9115 (probe-a)\n"]
     {
         site.shows(rel2, "services", instance);

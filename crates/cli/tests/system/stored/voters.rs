@@ -1,7 +1,7 @@
 //! Runs a copy of the state directories of three managed voters, `rel1` to `rel3`. Each release since 0.5.0 has such a fixture.
 
 use crate::harness::namespaces::{Net, can_run};
-use crate::support::{Agent, Printed, Program, TempDir, first, run, wait_until};
+use crate::support::{Agent, Printed, Program, Spawned, TempDir, first, run, wait_until};
 use serde_json::{Value, json};
 use std::fs;
 use std::process::Command;
@@ -40,7 +40,7 @@ pub(crate) struct Site {
 
 impl Site {
     pub(super) fn new(fixture: &'static Fixture, name: &str) -> Option<Site> {
-        let site = can_run(&[("curl", "curl")]).then(|| Site {
+        let site = can_run(&[("curl", "curl"), ("busybox", "busybox-static")]).then(|| Site {
             fixture,
             net: Net::new(name),
             dir: TempDir::new(name),
@@ -69,6 +69,12 @@ impl Site {
         let agent = Agent::spawn(command, &format!("{}:7373", self.ip(number)));
         agent.wait_for(&format!("EventMemberJoin: rel{number} "));
         agent
+    }
+
+    /// Keeps a port of one host open.
+    pub(super) fn listen(&self, number: u8, port: u16) -> Spawned {
+        let address = format!("{}:{port}", self.ip(number));
+        Spawned::of(self.net.command("busybox").args(["httpd", "-f", "-p", &address]))
     }
 
     /// Starts an agent without stored files, with these further settings.
@@ -244,7 +250,7 @@ impl Site {
             "kv put shop/maxconn 600",
             "kv delete flagged",
             "register -service=db -id=db1 -port=5432 -check=none",
-            "drain -instance=db1",
+            "drain -force -instance=db1",
         ] {
             self.output(&voters[2], change);
         }
