@@ -118,8 +118,8 @@ fn instances_spread_both_ways(runtime: Runtime) {
     assert!(listed.matches(&long).count() == 2 && listed.contains("10.0.0.2"), "{listed}");
     assert_eq!(succeeds(&old, "services -format=json"), listed);
 
-    on_new("drain -force -instance=n1");
-    on_old("drain -instance=o1");
+    on_new("drain -instance=n1");
+    on_old("drain -force -instance=o1");
     both_see("n1=drained n2=well o1=drained o2=well");
     on_new("deregister n2");
     on_old("deregister o2");

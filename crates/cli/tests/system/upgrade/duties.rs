@@ -61,7 +61,8 @@ fn duty_stays_put_across_restarts(runtime: Runtime) {
         assert_eq!(dir.read("journal"), "on.a\n", "{together:?}");
     }
     wait(2, &["duties"], "waiting: c");
-    ask(0, &["drain"]);
+    // The quorum needs it, because b is drained too.
+    ask(0, &["drain", "-force"]);
     has_begun("on.a\non.c\n");
     wait(1, &["duties"], "x  c  for ");
 }

@@ -50,8 +50,8 @@ fn reasons_of_drains_and_checks_are_read_both_ways() {
     for host in [&new, &old] {
         host.sees("db=ill db=ill web=well web=well");
     }
-    succeeds(&new, "drain -force -service=web -reason=deploy-on-new");
-    succeeds(&old, "drain -service=web -reason=deploy-on-old");
+    succeeds(&new, "drain -service=web -reason=deploy-on-new");
+    succeeds(&old, "drain -force -service=web -reason=deploy-on-old");
 
     for name in ["new", "old"] {
         assert_all_show(&program, [&new, &old], "why web", &format!("(reason: deploy-on-{name})"));
