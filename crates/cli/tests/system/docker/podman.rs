@@ -13,6 +13,7 @@ use std::process::{Command, Stdio};
 /// Settings that work without systemd, and inside a container.
 const CONFIG: &str = r#"
 [containers]
+pids_limit = 0
 default_ulimits = ["nofile=1024:1024", "nproc=4096:4096"]
 [engine]
 cgroup_manager = "cgroupfs"
