@@ -96,6 +96,8 @@ pub(super) struct Container {
     stop_signal: u8,
     /// The signals that it has got, each with its last time, until an inspection says which one stops it.
     signals: BTreeMap<u8, i64>,
+    /// Whether an operator has sent this run any signal, such as one for a reload.
+    pub(super) was_signaled: bool,
     /// Whether Docker has been told to stop this run.
     is_stopped: bool,
     /// Until when it is expected to exit, after a signal.
@@ -162,8 +164,12 @@ impl Container {
     pub(super) fn on_past_event(&mut self, event: &Event) {
         self.signature.clear();
         match &*event.action {
-            "start" => self.signals.clear(),
+            "start" => {
+                self.signals.clear();
+                self.was_signaled = false;
+            }
             "kill" => {
+                self.was_signaled = true;
                 let signal = Some(signal_number(&event.actor.attributes.signal)).filter(|signal| *signal > 0);
                 self.signals.extend(signal.map(|signal| (signal, event.unix_nanos)));
             }

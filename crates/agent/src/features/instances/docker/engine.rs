@@ -332,9 +332,11 @@ impl Engine {
                 self.images.insert(id, image.map(|image| labels::relevant(image.config)));
             }
             Query::ImageByName { .. } => self.on_image_by_name(bytes),
-            Query::Libpod(_) => {
+            Query::Libpod(id) => {
                 self.lacks_stop_reason = false;
-                let answer = api::decode::<LibpodDetails>(bytes).ok().flatten();
+                // After any `podman kill`, Podman says that the user has stopped the container, also if it crashes later.
+                let was_signaled = self.containers.get(&id).is_some_and(|container| container.was_signaled);
+                let answer = api::decode::<LibpodDetails>(bytes).ok().flatten().filter(|_| !was_signaled);
                 if let Some((_, Details { state, .. })) = &mut self.inspected {
                     // Versions before 5 may not record it, and a socket proxy may deny the question.
                     let is_unknown = answer.is_none() || self.daemon.podman < Some(5);
