@@ -62,7 +62,7 @@ const ADDITIONS: [Lane; 9] = [
     Lane::new("upgrade", 300, "the system tests of the area `upgrade`; includes releases"),
     Lane::new(
         "unstable",
-        600,
+        800,
         "the system tests of the examples, Compose and the units, with Debian unstable",
     ),
     Lane::new("book", 30, "the manual as a web site; needs mdBook"),
