@@ -243,7 +243,8 @@ impl Site {
 
     /// Runs a script until it succeeds.
     pub(crate) fn until(&self, name: &str, script: &str) {
-        let state = || self.host(name).run("villein status; villein members; journalctl -n 40 -u villein").stdout;
+        let state =
+            || self.host(name).run("villein status; villein members; journalctl -n 40 -u villein").stdout;
         wait_until(&format!("{script} on {name}"), || self.host(name).run(script).status == Some(0), state);
     }
 

@@ -247,6 +247,19 @@ fn hardened_agent_learns_why_it_is_stopped() {
 }
 
 #[test]
+fn hardened_agent_owns_the_last_files_of_its_predecessor() {
+    let Some(host) = Host::boot("handover") else { return };
+    host.configure(
+        r#"{"bind": "127.0.0.1", "snapshot_path": "/var/lib/villein/snapshot", "http_addr": ["127.0.0.1:7380"]}"#,
+    );
+    expect(&host, 0, "systemctl start villein");
+
+    harden(&host, "");
+    expect(&host, 0, "systemctl restart villein && test -e /var/lib/villein/snapshot.history");
+    assert_eq!(expect(&host, 0, "find /var/lib/villein /run/villein ! -user villein"), "");
+}
+
+#[test]
 fn hardened_unit_keeps_its_runtime_directory_visible() {
     let Some(host) = Host::boot("hardened") else { return };
     host.configure(&packaged("agent.json"));
