@@ -468,7 +468,7 @@ impl<W: Write> Rollout<'_, W> {
         // Some may be in service. In place, they are in the way of the old ones even then.
         match self.drain(new, false) {
             Err(error) if step.action == Action::Recreate => {
-                self.report_error(step.name, "warning", error)?
+                self.report_error(step.name, "warning", error)?;
             }
             drained => drained?,
         }
