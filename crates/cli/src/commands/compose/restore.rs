@@ -8,7 +8,7 @@ use super::container::Container;
 use super::docker;
 use crate::commands::Outcome;
 
-/// Creates it under a temporary name, which the container that has replaced it may keep for now.
+/// Creates the container under a temporary name, because its replacement may still have the real one.
 pub(super) fn create(old: &Container) -> Outcome {
     let temporary = temporary_name(old);
     let networks = old.network_settings["Networks"].as_object().into_iter().flatten();

@@ -444,7 +444,7 @@ impl<W: Write> Rollout<'_, W> {
             return Err(Failure::AlreadyReported);
         }
 
-        // The old containers exist again before the new ones go, so that an anonymous volume always has one that leads to it.
+        // Restore the old containers before removing the new ones, so that every anonymous volume stays attached to one.
         let present = self.look(step.name)?;
         let gone: Vec<&Container> = step.plan.old.iter().filter(|old| !old.is_among(&present)).collect();
         gone.iter().copied().try_for_each(restore::create)?;

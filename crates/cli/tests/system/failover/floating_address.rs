@@ -251,7 +251,7 @@ fn floating_address_has_one_holder() {
     hosts.shell("host", &format!("ip link set port{} up", place(second)));
     offering.wait_for_votes(second);
 
-    // It refuses until the host that was cut off counts again.
+    // `drain` refuses until the host that was partitioned has recovered.
     crate::support::first("the drain is safe", || hosts.run(third, &["drain"]), |it| it.status == Some(0));
     let fourth = service.moves_from(third, "that host was drained");
     offering.of(fourth).signal("INT");
