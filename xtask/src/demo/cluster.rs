@@ -273,9 +273,10 @@ mod tests {
 
     #[test]
     fn port_in_use_is_avoided() {
-        let first = Ports::find().expect("some ports are free");
-        let _taken = UdpSocket::bind((address(2), first.dns)).expect("the port is free");
-        assert_ne!(Ports::find().expect("other ports are free").dns, first.dns);
+        // The port is not probed first: a child that another test forks would keep the probe's socket open.
+        let taken = UdpSocket::bind((address(2), 7353));
+        assert!(taken.as_ref().err().is_none_or(|error| error.kind() == io::ErrorKind::AddrInUse));
+        assert_ne!(Ports::find().expect("other ports are free").dns, 7353);
     }
 
     #[test]
