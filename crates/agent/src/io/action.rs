@@ -219,6 +219,13 @@ pub enum Action<'a> {
     Review(&'a ReviewRequest),
     /// Find out which of these files every user can read, even if they are empty.
     FindPublic(&'a [Vec<u8>]),
+    /// Look at the HAProxy and nginx processes that read any of these files; the answer is [`Input::Observed`].
+    Observe {
+        /// Identifies the request in the answer.
+        id: u64,
+        /// Paths of the files.
+        paths: &'a [Vec<u8>],
+    },
 }
 
 /// New contents for an existing file.

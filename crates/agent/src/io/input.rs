@@ -5,6 +5,7 @@
 
 use super::mounts::FoundMounts;
 use super::preflight::{Preflight, Review};
+use super::processes::Observation;
 use super::secret_files::InspectedFiles;
 use super::tls::{TlsOutcome, Validity};
 #[cfg(doc)]
@@ -246,4 +247,11 @@ pub enum Input<'a> {
     Reviewed(Box<Review>),
     /// The answer to `FindPublic`. There is none if the driver has no room for the job.
     Public(Vec<Vec<u8>>),
+    /// The answer to `Observe`.
+    Observed {
+        /// The request that this answers.
+        id: u64,
+        /// What the driver has seen.
+        observation: Box<Observation>,
+    },
 }

@@ -15,6 +15,7 @@ pub mod ownership;
 pub mod preflight;
 pub mod probe;
 mod process_env;
+pub mod processes;
 mod program;
 pub mod secret_files;
 pub mod tls;

@@ -59,6 +59,7 @@ enum Entry {
     AppendFile(FileId, PathBuf, Box<Tail>),
     FileAs(FileId, PathBuf, Box<(OwnedFileOp, Ownership)>),
     FindMounts(Vec<Vec<u8>>),
+    Observe(u64, Vec<Vec<u8>>),
     OverwriteFile(FileId, PathBuf, Box<super::Overwrite>),
     WriteReplica(Vec<u8>),
     ProbeUrl(ChildId, Box<super::UrlProbe>),
@@ -115,6 +116,7 @@ impl Outbox {
             Entry::FileAs(id, path, job) => {
                 Action::FileAs { id: *id, path, op: job.0.op(), ownership: &job.1 }
             }
+            Entry::Observe(id, paths) => Action::Observe { id: *id, paths },
             Entry::FindMounts(paths) => Action::FindMounts(paths),
             Entry::OverwriteFile(id, path, change) => Action::OverwriteFile { id: *id, path, change },
             Entry::LoadTls(files) => Action::LoadTls(files),
@@ -288,6 +290,10 @@ impl Outbox {
 
     pub(crate) fn find_mounts(&mut self, paths: Vec<Vec<u8>>) {
         self.entries.push(Entry::FindMounts(paths));
+    }
+
+    pub(crate) fn observe(&mut self, id: u64, paths: Vec<Vec<u8>>) {
+        self.entries.push(Entry::Observe(id, paths));
     }
 
     pub(crate) fn append_file(&mut self, id: FileId, path: PathBuf, tail: Tail) {

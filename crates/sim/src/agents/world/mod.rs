@@ -489,6 +489,9 @@ impl<E: Environment> World<E> {
             }
             Action::Review(_) => self.post(host, Duration::ZERO, Input::Reviewed(Box::default())),
             // No container mounts a file.
+            Action::Observe { id, .. } => {
+                self.post(host, Duration::ZERO, Input::Observed { id, observation: Box::default() });
+            }
             Action::FindMounts(_) => self.post(host, Duration::ZERO, Input::Mounts(Box::default())),
             #[cfg(feature = "store")]
             Action::StartReplica(_) | Action::WriteReplica(_) | Action::StopReplica => {
