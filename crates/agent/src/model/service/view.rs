@@ -15,13 +15,13 @@ use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_rpc::response;
 
-/// All hosts with instances.
+/// All hosts with instances. A clone is a snapshot: it shares all parts, and a change copies only the tables that it alters.
 #[derive(Clone, Debug, Default)]
 pub struct Services {
-    providers: BTreeMap<Text, Arc<Provider>>,
+    providers: Arc<BTreeMap<Text, Arc<Provider>>>,
     /// The hosts that have announced each service, by its name in lower case. No set is empty.
-    hosts: BTreeMap<Vec<u8>, BTreeSet<Text>>,
-    counts: Counts,
+    hosts: Arc<BTreeMap<Vec<u8>, Arc<BTreeSet<Text>>>>,
+    counts: Arc<Counts>,
     revision: u64,
 }
 
@@ -46,14 +46,15 @@ impl Services {
 
     /// Sets the state of a host, and returns the previous one.
     pub(crate) fn replace(&mut self, name: &Text, now: Option<&Arc<Provider>>) -> Option<Arc<Provider>> {
+        let providers = Arc::make_mut(&mut self.providers);
         let before = match now.filter(|now| !now.is_empty()) {
-            Some(now) => self.providers.insert(name.clone(), now.clone()),
-            None => self.providers.remove(name),
+            Some(now) => providers.insert(name.clone(), now.clone()),
+            None => providers.remove(name),
         };
 
         self.revision += 1;
         self.reindex(name, before.as_deref(), now.map(|now| &**now));
-        self.counts.replace(before.as_deref(), now.map(|now| &**now));
+        Arc::make_mut(&mut self.counts).replace(before.as_deref(), now.map(|now| &**now));
         before
     }
 
@@ -66,16 +67,18 @@ impl Services {
 
         let old = service_names(before);
         let new = service_names(now);
+        let index = Arc::make_mut(&mut self.hosts);
         for service in old.difference(&new) {
             let key = service.0.as_bytes().to_ascii_lowercase();
-            let hosts = self.hosts.get_mut(&key).expect("every announced service is indexed");
+            let hosts = Arc::make_mut(index.get_mut(&key).expect("every announced service is indexed"));
             hosts.remove(name);
             if hosts.is_empty() {
-                self.hosts.remove(&key);
+                index.remove(&key);
             }
         }
         for service in new.difference(&old) {
-            self.hosts.entry(service.0.as_bytes().to_ascii_lowercase()).or_default().insert(name.clone());
+            let hosts = index.entry(service.0.as_bytes().to_ascii_lowercase()).or_default();
+            Arc::make_mut(hosts).insert(name.clone());
         }
     }
 
@@ -90,7 +93,7 @@ impl Services {
             self.providers.len() > VERIFIED_MEMBERS || {
                 let mut rebuilt = Counts::default();
                 self.providers().for_each(|host| rebuilt.replace(None, Some(host)));
-                rebuilt == self.counts
+                rebuilt == *self.counts
             },
             "the counts follow the providers"
         );
@@ -102,7 +105,7 @@ impl Services {
         &'a self,
         service: &[u8],
     ) -> impl Iterator<Item = &'a Arc<Provider>> + use<'a> {
-        let hosts = self.hosts.get(&service.to_ascii_lowercase());
+        let hosts = self.hosts.get(&service.to_ascii_lowercase()).map(|hosts| &**hosts);
         debug_assert!(
             self.providers.len() > VERIFIED_MEMBERS || {
                 let has_it = |host: &&Arc<Provider>| host.entries().any(|one| one.service().is(service));
