@@ -49,6 +49,9 @@ const ROOT: &str = "lib";
 /// The layer whose directories do not import each other.
 const FEATURES: &str = "features";
 
+/// The one import from a higher layer: an action and an input carry a render's job and its outcome, as opaque values.
+const OPAQUE: (&str, &str) = ("io/render.rs", "features::files::job");
+
 /// The layer that never acts, and the types through which it could.
 const PROBLEMS: &str = "problems";
 const ACTING: [&str; 3] = ["mut Cx", "mut Outbox", "mut Features"];
@@ -72,6 +75,7 @@ pub(crate) fn check(name: &str, code: &str, problems: &mut Vec<String>) {
     for (line, path) in paths(code, &module) {
         let why = match (path.first().and_then(|layer| rank(layer)), &module[..]) {
             (None, _) => "import it from the module that defines it",
+            _ if file == OPAQUE.0 && path.join("::").starts_with(OPAQUE.1) => continue,
             (Some(other), _) if other > own => "it is in a higher layer",
             (_, [FEATURES, feature, ..])
                 if path[0] == FEATURES && path.get(1).is_none_or(|other| other != feature) =>

@@ -301,6 +301,9 @@ pub const SETTLE_MAX: u32 = 10;
 /// Renders in which a template may ask for further services. After that it gets all of them.
 pub(crate) const FILE_PARTIAL_RENDERS: usize = 4;
 
+/// Hosts whose changes during a render are judged when it ends, within one input. If more change, the file is rendered again.
+pub(crate) const RENDER_CHANGED_HOSTS: usize = 512;
+
 /// Interval at which files are scheduled while members change. Each time visits all files.
 pub const FILE_GLANCE: Duration = Duration::from_millis(20);
 

@@ -338,6 +338,12 @@ pub(crate) const IDLE_THREADS: usize = 16;
 /// Stack size of a thread that only waits and copies.
 pub const THREAD_STACK: usize = 128 << 10;
 
+/// Stack size of a thread that renders: that of a main thread, which deeply nested templates need.
+pub(crate) const RENDER_STACK: usize = 8 << 20;
+
+/// Renders at the same time. One slow template then delays no other file, and a large one takes hundreds of megabytes.
+pub(crate) const RENDER_THREADS: usize = 2;
+
 /// Change of the difference between two clocks that shows that the machine has slept. Less is a delay between their
 /// readings.
 pub const CLOCKS_APART: Duration = Duration::from_millis(2);

@@ -39,6 +39,7 @@ impl Agent {
             Input::Signal(signal) => self.send(cluster::Input::Signal(signal), out),
             Input::Saved { id, result } => self.send(cluster::Input::Saved(id, result), out),
             Input::File { id, result } => self.on_file(id, result, out),
+            Input::Rendered { id, output } => self.on_rendered(id, output, out),
             Input::ProcessEnv(environment) => self.on_process_env(environment, out),
             Input::ConfigWarnings(lines) => {
                 with_cx!(self, out, |cx| self.ops.doctor.settings.take(lines, cx));

@@ -10,6 +10,7 @@ use crate::cx::request::Response;
 use crate::features::duties::LEASE_MARK;
 use crate::features::store::STORE_MARK;
 use crate::features::{cluster, duties, exec, files, handlers, health, instances, store};
+use crate::io::render::{RenderId, RenderOutput};
 use crate::io::tls::Validity;
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, Outbox, Printed};
 use crate::model::peer::PeerMessage;
@@ -109,6 +110,14 @@ impl Agent {
                 self.answer_preview(Answer::File(id, result), out);
             }
             FileOwner::Http => with_cx!(self, out, |cx| self.http.on_file(id, &result, cx)),
+        }
+    }
+
+    pub(super) fn on_rendered(&mut self, id: RenderId, output: RenderOutput, out: &mut Outbox) {
+        if FileOwner::of(FileId(id.0)) == Some(FileOwner::Reload) {
+            self.answer_preview(Answer::Rendered(id, output), out);
+        } else {
+            self.send(files::Input::Rendered(id, output), out);
         }
     }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::io::render::RenderId;
 use crate::io::{ChildId, FileId};
 use villein_core::io::StreamId;
 
@@ -108,6 +109,11 @@ impl Ids {
         let next = self.next_file.entry(owner).or_default();
         *next += 1;
         owner.id(*next - 1)
+    }
+
+    /// A number for the next render. It encodes its owner as that of a file operation does.
+    pub(crate) fn new_render(&mut self, owner: FileOwner) -> RenderId {
+        RenderId(self.new_file(owner).0)
     }
 }
 

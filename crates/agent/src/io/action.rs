@@ -6,6 +6,7 @@
 use super::Input;
 use super::ownership::Ownership;
 use super::preflight::{PreflightRequest, ReviewRequest};
+use super::render::{RenderId, RenderJob};
 use super::secret_files::SecretFiles;
 use super::tls::TlsFiles;
 use super::{
@@ -225,6 +226,14 @@ pub enum Action<'a> {
         id: u64,
         /// Paths of the files.
         paths: &'a [Vec<u8>],
+    },
+    /// Run this job away from the event loop; the answer is [`Input::Rendered`].
+    Render {
+        /// Identifies the request in the answer.
+        id: RenderId,
+        /// Its contents reach the digests when the file is written.
+        #[serde(skip)]
+        job: &'a RenderJob,
     },
 }
 

@@ -6,6 +6,7 @@
 use super::mounts::FoundMounts;
 use super::preflight::{Preflight, Review};
 use super::processes::Observation;
+use super::render::{RenderId, RenderOutput};
 use super::secret_files::InspectedFiles;
 use super::tls::{TlsOutcome, Validity};
 #[cfg(doc)]
@@ -253,5 +254,13 @@ pub enum Input<'a> {
         id: u64,
         /// What the driver has seen.
         observation: Box<Observation>,
+    },
+    /// A render has ended. Comes exactly once per [`Action::Render`].
+    Rendered {
+        /// The request that this answers.
+        id: RenderId,
+        /// A recording omits it, because the agent can compute it.
+        #[serde(skip)]
+        output: RenderOutput,
     },
 }

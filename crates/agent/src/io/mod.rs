@@ -17,6 +17,7 @@ pub mod probe;
 mod process_env;
 pub mod processes;
 mod program;
+pub mod render;
 pub mod secret_files;
 pub mod tls;
 

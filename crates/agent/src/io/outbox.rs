@@ -1,6 +1,7 @@
 //! Actions that one input causes, in order. Their bytes are in one buffer, which is reused.
 
 use super::ownership::Ownership;
+use super::render::{RenderId, RenderJob};
 use super::secret_files::SecretFiles;
 use super::{Action, SyncTarget, Tail};
 use super::{
@@ -50,6 +51,7 @@ enum Entry {
     CheckWritable(Vec<Vec<u8>>),
     FindPublic(Vec<Vec<u8>>),
     UnixRequest(u64, Vec<u8>, String),
+    Render(RenderId, RenderJob),
     StartReplica(PathBuf),
     ListDirectory(PathBuf),
     LoadTls(Box<super::tls::TlsFiles>),
@@ -111,6 +113,7 @@ impl Outbox {
             Entry::FindPublic(paths) => Action::FindPublic(paths),
             Entry::CheckWritable(paths) => Action::CheckWritable(paths),
             Entry::UnixRequest(id, socket, request) => Action::UnixRequest { id: *id, socket, request },
+            Entry::Render(id, job) => Action::Render { id: *id, job },
             Entry::StartReplica(directory) => Action::StartReplica(directory),
             Entry::AppendFile(id, path, tail) => Action::AppendFile { id: *id, path, tail },
             Entry::FileAs(id, path, job) => {
@@ -294,6 +297,10 @@ impl Outbox {
 
     pub(crate) fn observe(&mut self, id: u64, paths: Vec<Vec<u8>>) {
         self.entries.push(Entry::Observe(id, paths));
+    }
+
+    pub(crate) fn render(&mut self, id: RenderId, job: RenderJob) {
+        self.entries.push(Entry::Render(id, job));
     }
 
     pub(crate) fn append_file(&mut self, id: FileId, path: PathBuf, tail: Tail) {

@@ -19,16 +19,25 @@ const DIGITS: usize = 16;
 pub(crate) struct Revision(pub(crate) u64);
 
 impl Revision {
-    /// Stands in for a revision in contents that are never written.
+    /// What a template gets. Only its output shows whether the file needs a new revision.
     pub(crate) const PLACEHOLDER: Revision = Revision(0);
 
     /// The first revision in a file or in a program's answer.
     pub(crate) fn first_in(text: &[u8]) -> Option<Revision> {
-        all_in(text).next()
+        all_in(text).next().map(|(_, revision)| revision)
     }
 
     pub(crate) fn is_in(self, text: &[u8]) -> bool {
-        all_in(text).any(|found| found == self)
+        all_in(text).any(|(_, found)| found == self)
+    }
+
+    /// Writes another revision wherever the text has this one. All have the same length.
+    pub(crate) fn replace(self, text: &mut [u8], new: Revision) {
+        let new = new.to_string();
+        let places: Vec<usize> = all_in(text).filter(|(_, found)| *found == self).map(|(at, _)| at).collect();
+        for at in places {
+            text[at..][..new.len()].copy_from_slice(new.as_bytes());
+        }
     }
 }
 
@@ -38,14 +47,15 @@ impl fmt::Display for Revision {
     }
 }
 
-fn all_in(text: &[u8]) -> impl Iterator<Item = Revision> {
-    text.windows(PREFIX.len() + DIGITS).filter_map(|window| {
+/// Each revision with its position. The event loop searches files of many megabytes, so the search is vectorised.
+fn all_in(text: &[u8]) -> impl Iterator<Item = (usize, Revision)> {
+    memchr::memmem::find_iter(text, PREFIX).filter_map(|at| {
         let mut number = 0;
-        for digit in window.strip_prefix(PREFIX.as_bytes())? {
+        for digit in text[at + PREFIX.len()..].get(..DIGITS)? {
             let value = b"0123456789abcdef".iter().position(|known| known == digit)?;
             number = number << 4 | value as u64;
         }
-        Some(Revision(number))
+        Some((at, Revision(number)))
     })
 }
 
@@ -72,6 +82,14 @@ mod tests {
         ] {
             assert_eq!(Revision::first_in(text.as_bytes()), expected.map(Revision), "{text}");
         }
+    }
+
+    #[test]
+    fn only_the_given_revision_is_replaced() {
+        let text = |first: Revision| format!("{first} {}{first}villein-0", Revision(7)).into_bytes();
+        let mut replaced = text(Revision::PLACEHOLDER);
+        Revision::PLACEHOLDER.replace(&mut replaced, Revision(255));
+        assert_eq!(replaced, text(Revision(255)));
     }
 
     proptest! {

@@ -134,3 +134,52 @@ fn a_template_whose_lookups_depend_on_each_other_follows_random_drains() {
         assert_eq!(cluster.hosts[0].file("/out"), expected, "step {step}: {serves:?}");
     }
 }
+
+/// A site whose first host has begun a render of ten seconds, for the drain of `Web` on the third host.
+fn slowly_rendering(template: &str) -> Cluster {
+    let mut cluster = site(json!({"template": "/t"}), template);
+    cluster.hosts[0].render_time = SECOND * 10;
+    cluster.hosts[0].renders = 0;
+    drain(&mut cluster, 2, "Web", false);
+    assert_eq!(cluster.hosts[0].renders, 1);
+    cluster
+}
+
+#[test]
+fn a_change_during_a_render_causes_another_one_only_if_it_matters() {
+    for (at, service, renders, expected) in [(1, "web", 2, "0"), (1, "api", 1, "1"), (3, "db", 1, "1")] {
+        let mut cluster = slowly_rendering(COMPUTED);
+        drain(&mut cluster, at, service, false);
+        cluster.pass(SECOND * 25);
+        assert_eq!(cluster.hosts[0].file("/out"), expected, "{service}");
+        assert_eq!(cluster.hosts[0].renders, renders, "{service}");
+    }
+}
+
+#[test]
+fn a_service_that_a_running_render_reads_first_is_followed() {
+    let mut cluster =
+        slowly_rendering("{{ services['d' ~ 'b'] | length if services.web | length < 2 else 'x' }}");
+    drain(&mut cluster, 3, "db", false);
+    cluster.pass(SECOND * 25);
+    assert_eq!(cluster.hosts[0].file("/out"), "0");
+}
+
+#[test]
+fn a_drain_during_a_render_waits_for_the_next_one_despite_unrelated_changes() {
+    let mut cluster = slowly_rendering("{{ services.web | map(attribute='name') | join }}");
+    cluster.request(1, CONN, 1, &Request::Drain(Drain::default()));
+    cluster.pass(SECOND);
+    cluster.take(1, CONN);
+    cluster.request(1, CONN, 2, &Request::Heed(Heed { timeout: 60_000_000_000, ..Heed::default() }));
+
+    let mut answer = Vec::new();
+    for step in 0..8 {
+        drain(&mut cluster, 3, "db", step % 2 == 1);
+        answer.extend(cluster.take(1, CONN));
+        assert!(answer.is_empty() || cluster.hosts[0].file("/out").is_empty(), "step {step}");
+    }
+    let answer = String::from_utf8_lossy(&answer);
+    assert!(!answer.is_empty() && !answer.contains("/out"), "{answer}");
+    assert!(cluster.hosts[0].renders <= 3, "{}", cluster.hosts[0].renders);
+}

@@ -2,6 +2,7 @@
 
 use super::Net;
 use super::console::Console;
+use super::renderer::Renderer;
 use super::tls::TlsServers;
 use super::users::Users;
 use super::writers::Writers;
@@ -25,6 +26,7 @@ pub(super) struct Machine {
     pub(super) children: Children,
     pub(super) replica: Option<Replica>,
     pub(super) resolver: Resolver,
+    pub(super) renderer: Renderer,
     pub(super) tls: TlsServers,
     pub(super) users: Users,
     pub(super) unix: UnixRequests,
@@ -121,6 +123,7 @@ impl Machine {
                 self.answers.extend(self.writers.overwrite(id, path, change));
             }
             Action::ListDirectory(directory) => self.writers.list_directory(directory),
+            Action::Render { id, job } => self.answers.extend(self.renderer.start(id, job)),
             Action::LoadTls(files) => self.answers.extend(self.tls.load(files)),
             Action::Keep(ref op) => self.answers.extend(self.writers.keep(op)),
             Action::Kill { id, how } => self.children.kill(id, how),

@@ -12,6 +12,7 @@ mod inspection;
 mod machine;
 mod mounts;
 mod postponed;
+mod renderer;
 pub(crate) mod signals;
 mod tls;
 mod users;
@@ -20,6 +21,7 @@ pub(crate) mod writers;
 use self::console::Console;
 use self::machine::{Answers, Machine, Reading};
 use self::postponed::Postponed;
+use self::renderer::Renderer;
 use self::tls::TlsServers;
 use self::users::Users;
 use self::writers::Writers;
@@ -162,6 +164,7 @@ impl Driver {
             replica: None,
             resolver: Resolver::new(sender.clone()),
             unix: UnixRequests::new(sender.clone()),
+            renderer: Renderer::new(sender.clone()),
             tls: TlsServers::new(sender.clone()),
             users: Users::new(sender),
             console,

@@ -11,6 +11,7 @@ use villein_agent::Agent;
 use villein_agent::config::entry::handler::Handler;
 use villein_agent::config::setup::Setup;
 use villein_agent::config::{File, HostFacts, Machine, Settings};
+use villein_agent::io::render::{RenderId, RenderOutput};
 use villein_agent::io::{
     Action, ChildId, ChildStatus, Clock, ConfigFile, Conn, ConnEvent, ConnOp, FileContents, FileId, FileOp,
     Input, KeepOp, Outbox, Probe, ResolveId, SaveId, Socket, SyncTarget,
@@ -67,6 +68,7 @@ enum Answer {
     Drained(Conn),
     File(FileId, Option<Vec<u8>>),
     Probed(ChildId),
+    Rendered(RenderId),
     Synced(SyncTarget),
     Config,
 }
@@ -166,6 +168,9 @@ impl IsolatedAgent {
                 }
                 Answer::File(id, bytes) => {
                     self.give_one(Input::File { id, result: Ok(bytes.map(FileContents)) });
+                }
+                Answer::Rendered(id) => {
+                    self.give_one(Input::Rendered { id, output: RenderOutput::default() })
                 }
                 Answer::Probed(id) => {
                     let (status, output) = (ChildStatus::Exited(0), &b"HTTP/1.1 200 OK"[..]);
@@ -308,6 +313,7 @@ impl IsolatedAgent {
                 self.events = records.0.to_vec();
                 None
             }
+            Action::Render { id, .. } => Some(Answer::Rendered(id)),
             Action::Save { id, .. } => Some(Answer::Saved(id)),
             Action::Sync(target) => Some(Answer::Synced(target)),
             Action::ReadConfig(_) => Some(Answer::Config),

@@ -31,37 +31,9 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// Takes the output of a template that was given these hosts, and has read the services with these names.
-    pub(super) fn on_made<'a>(
-        &mut self,
-        rule: &FileRule,
-        (hosts, names): (impl Iterator<Item = &'a Host>, &Names),
-        output: &[u8],
-        services: &Services,
-    ) {
-        if !rule.probes_backends() {
-            return;
-        }
-        let mentions = Mentions::of(output);
-        let hosts: Vec<&Host> = hosts.collect();
-
-        let mut found = BTreeSet::new();
-        if rule.choice.service().is_none() && *names == Names::default() {
-            found.extend(hosts.iter().flat_map(|host| of_member(host, &mentions)));
-        } else {
-            let hosts: BTreeSet<&Text> = hosts.iter().map(|host| &host.member.name).collect();
-            for one in hosts.into_iter().flat_map(|host| services.on(host)) {
-                let (host, addr) = (&one.host().name, one.addr());
-                let is_read = rule.choice.is_for(one.service().0) || names.contains(one.service().0);
-                if is_read && (mentions.has_joined(host, addr) || mentions.has_apart(addr)) {
-                    found.insert(Backend { host: host.clone(), addr, instance: Some(one.label()) });
-                }
-            }
-        }
-
-        // Clouds serve their metadata there, and no check that a peer can direct may connect to it.
-        found.retain(|backend| !is_link_local(backend.addr.ip()));
-        self.next = Some(found);
+    /// `None` if the file's backends are not probed.
+    pub(super) fn on_made(&mut self, backends: Option<BTreeSet<Backend>>) {
+        self.next = backends;
     }
 
     pub(super) fn on_round_ended(&mut self, has_succeeded: bool) {
@@ -69,6 +41,35 @@ impl Listing {
             self.present = next;
         }
     }
+}
+
+/// The backends in the output of a template that was given these hosts, and has read the services with these names.
+pub(super) fn listed<'a>(
+    rule: &FileRule,
+    (hosts, names): (impl Iterator<Item = &'a Host>, &Names),
+    output: &[u8],
+    services: &Services,
+) -> BTreeSet<Backend> {
+    let mentions = Mentions::of(output);
+    let hosts: Vec<&Host> = hosts.collect();
+
+    let mut found = BTreeSet::new();
+    if rule.choice.service().is_none() && *names == Names::default() {
+        found.extend(hosts.iter().flat_map(|host| of_member(host, &mentions)));
+    } else {
+        let hosts: BTreeSet<&Text> = hosts.iter().map(|host| &host.member.name).collect();
+        for one in hosts.into_iter().flat_map(|host| services.on(host)) {
+            let (host, addr) = (&one.host().name, one.addr());
+            let is_read = rule.choice.is_for(one.service().0) || names.contains(one.service().0);
+            if is_read && (mentions.has_joined(host, addr) || mentions.has_apart(addr)) {
+                found.insert(Backend { host: host.clone(), addr, instance: Some(one.label()) });
+            }
+        }
+    }
+
+    // Clouds serve their metadata there, and no check that a peer can direct may connect to it.
+    found.retain(|backend| !is_link_local(backend.addr.ip()));
+    found
 }
 
 /// A member has no port of its own, so each port that the file joins to its address counts.

@@ -15,7 +15,6 @@ use crate::model::records::of_member;
 use crate::model::service::{Provider, ServiceName, Services};
 use crate::render::Form;
 use crate::render::selector::{Choice, Chosen, choose_services};
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use villein_core::catalog::List;
@@ -35,7 +34,7 @@ pub(super) enum Basis {
     /// The same, but the only peer is merely presumed to have failed.
     Presumed,
     /// This host as it is, and the others as they were.
-    LastKnown(StaleReason, Arc<View<'static>>),
+    LastKnown(StaleReason, Arc<View>),
     /// The others as they are, and this host as a reload would make it. Only previews have it.
     Proposed(Arc<Proposal>),
 }
@@ -43,18 +42,18 @@ pub(super) enum Basis {
 /// The cluster after a reload of this host.
 #[derive(Debug)]
 pub(crate) struct Proposal {
-    pub(super) view: View<'static>,
+    pub(super) view: View,
     own: Member,
     presumes_failure: bool,
 }
 
-/// One state of the cluster.
+/// One state of the cluster. It shares its members and instances with the agent.
 #[derive(Clone, Debug)]
-pub(super) struct View<'a> {
+pub(super) struct View {
     pub(super) members: Arc<[response::Member]>,
-    pub(super) services: Cow<'a, Services>,
+    pub(super) services: Services,
     /// Each with its duty, which may have several.
-    leaders: Vec<(Text, response::Member)>,
+    pub(super) leaders: Vec<(Text, response::Member)>,
     /// Whether the other hosts are as the previous agent has stored them, which may be older than a file.
     pub(super) is_restored: bool,
 }
@@ -74,7 +73,7 @@ pub(super) enum Memory {
     },
     /// The member list is trusted.
     Current,
-    Frozen(Arc<View<'static>>),
+    Frozen(Arc<View>),
 }
 
 impl Memory {
@@ -115,7 +114,7 @@ impl Proposal {
         let mut view = View::capture(&BTreeSet::new(), cx);
         view.set_member(&own);
         let provider = Arc::new(Provider::new(own.clone(), Some(&Arc::new(list))));
-        view.services.to_mut().replace(&own.name, Some(&provider));
+        view.services.replace(&own.name, Some(&provider));
         Proposal { view, own, presumes_failure: basis.presumes_failure() }
     }
 
@@ -153,26 +152,20 @@ impl Basis {
         std::mem::discriminant(self) == std::mem::discriminant(other) && self.stale() == other.stale()
     }
 
-    /// A view with at least the members that matter to a file whose template reads the services with these names.
-    pub(super) fn view<'a>(&self, rule: &FileRule, form: &Form, names: &Names, cx: &mut Cx<'a>) -> View<'a> {
+    /// A view with at least the members that matter to a file, whichever services its template reads.
+    pub(super) fn view(&self, rule: &FileRule, form: &Form, cx: &mut Cx<'_>) -> View {
         if let Basis::Proposed(proposal) = self {
             return proposal.view.clone();
         }
         let Basis::LastKnown(_, known) = self else {
-            let members =
-                providers(rule, form, names, cx).unwrap_or_else(|| cx.member_cache.records(cx.node));
-            return View {
-                members,
-                services: Cow::Borrowed(cx.services),
-                leaders: leaders(cx),
-                is_restored: false,
-            };
+            let members = providers(rule, form, cx).unwrap_or_else(|| cx.member_cache.records(cx.node));
+            return View { members, services: cx.services.clone(), leaders: leaders(cx), is_restored: false };
         };
 
         let own = cx.node.local_member();
         let mut view = View::clone(known);
         view.set_member(&own);
-        view.services.to_mut().replace(&own.name, cx.services.provider(&own.name));
+        view.services.replace(&own.name, cx.services.provider(&own.name));
         view.leaders.retain(|(_, leader)| leader.name != own.name);
         view.leaders.extend(leaders(cx).into_iter().filter(|(_, leader)| leader.name == own.name));
         view.leaders.sort_by_cached_key(|(duty, leader)| (duty.clone(), leader.name.clone()));
@@ -180,12 +173,12 @@ impl Basis {
     }
 }
 
-impl View<'_> {
+impl View {
     /// The present state, in which the `doubted` members have not failed.
-    fn capture(doubted: &BTreeSet<Text>, cx: &mut Cx<'_>) -> View<'static> {
+    fn capture(doubted: &BTreeSet<Text>, cx: &mut Cx<'_>) -> View {
         let mut view = View {
             members: cx.member_cache.records(cx.node),
-            services: Cow::Owned(cx.services.clone()),
+            services: cx.services.clone(),
             leaders: leaders(cx),
             is_restored: false,
         };
@@ -194,7 +187,7 @@ impl View<'_> {
             let name = member.name.clone();
             view.set_member(&member);
             let provider = Arc::new(Provider::new(member, cx.lists.get(&name)));
-            view.services.to_mut().replace(&name, Some(&provider));
+            view.services.replace(&name, Some(&provider));
         }
         view
     }
@@ -218,14 +211,19 @@ impl View<'_> {
 }
 
 /// The members that matter to a file of one service, sorted by name; `None` if all may.
-fn providers(rule: &FileRule, form: &Form, names: &Names, cx: &Cx<'_>) -> Option<Arc<[response::Member]>> {
-    // Targets depend on the addresses of all live members.
-    let own = rule.choice.service().filter(|_| !matches!(form, Form::Prometheus { .. }))?;
-    let services = names.listed()?.map(str::as_bytes).chain([own.as_bytes()]);
+fn providers(rule: &FileRule, form: &Form, cx: &Cx<'_>) -> Option<Arc<[response::Member]>> {
+    let service = rule.choice.service()?;
+    match form {
+        // Targets depend on the addresses of all live members.
+        Form::Prometheus { .. } => return None,
+        // Only its render shows which other services it reads.
+        Form::Template(template) if template.may_list_services() => return None,
+        _ => {}
+    }
 
     let mut hosts = BTreeSet::new();
     let mut failed = BTreeSet::new();
-    for host in services.flat_map(|service| cx.services.providers_of(service)) {
+    for host in cx.services.providers_of(service) {
         hosts.insert(host.member.name.as_bytes());
         if rule.keep_last && host.member.status == Status::Failed {
             failed.insert(host.member.addr.ip().to_canonical());
@@ -242,9 +240,15 @@ fn providers(rule: &FileRule, form: &Form, names: &Names, cx: &Cx<'_>) -> Option
 }
 
 /// Adds the instances of a peer that is presumed to have failed, for the services that have no other one.
-pub(super) fn keep_presumed(chosen: &mut Chosen, names: &Names, choice: &Choice, form: &Form, cx: &Cx<'_>) {
-    let Some(peer) = revived(cx).next() else { return };
-    let mut kept = choose_services(names, choice, form, &[of_member(&peer)], cx.services, |_| None);
+pub(super) fn keep_presumed(
+    chosen: &mut Chosen,
+    names: &Names,
+    choice: &Choice,
+    form: &Form,
+    peer: &response::Member,
+    services: &Services,
+) {
+    let mut kept = choose_services(names, choice, form, std::slice::from_ref(peer), services, |_| None);
     let is_other = |host: &Host| host.member.name != peer.name;
     let serves = |host: &Host| is_other(host) && host.takes_work();
 
@@ -262,7 +266,7 @@ pub(super) fn keep_presumed(chosen: &mut Chosen, names: &Names, choice: &Choice,
 }
 
 /// The failed members, as if they were alive.
-fn revived<'a>(cx: &Cx<'a>) -> impl Iterator<Item = Member> + use<'a> {
+pub(super) fn revived<'a>(cx: &Cx<'a>) -> impl Iterator<Item = Member> + use<'a> {
     let failed = cx.node.members().filter(|member| member.status == Status::Failed);
     failed.map(|member| Member { status: Status::Alive, ..member })
 }

@@ -3,12 +3,13 @@
 //! A change is judged by the two states of its host alone. Invariant: while no change [affects](Dependencies::is_affected_by)
 //! a file, a selection from the whole cluster yields what it was rendered from. Debug builds check that in small clusters.
 
-use super::basis::{View, leaders};
+use super::basis::leaders;
+use super::job::Snapshot;
 use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
 use crate::model::host::Host;
 use crate::model::records::{of_member, status};
-use crate::model::service::{Provider, SERVICES};
+use crate::model::service::{Provider, SERVICES, Services};
 use crate::model::{https, out_of_service};
 use crate::render::extras::Extras;
 use crate::render::selector::choose_services;
@@ -21,7 +22,7 @@ use villein_rpc::response;
 use villein_template::{Names, Reads};
 
 /// The inputs of one render.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Dependencies {
     form: Form,
     /// Whether it may show the tags of the members that it lists.
@@ -39,21 +40,22 @@ pub(super) struct Dependencies {
 }
 
 /// As much of a member or an instance as can change a file.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 struct Visible {
     record: response::Member,
     has_control_characters: bool,
 }
 
 impl Dependencies {
-    /// Those of a file that was rendered from this view of the present. `contents` is `None` if that has failed.
+    /// Those of a file that was rendered from this snapshot of the present. `contents` is `None` if that has failed.
     pub(super) fn new(
         rule: &FileRule,
         form: Form,
         (reads, contents): (&Reads, Option<&Contents>),
-        view: &View<'_>,
-        cx: &Cx<'_>,
+        snapshot: &Snapshot,
     ) -> Dependencies {
+        let view = &snapshot.view;
+
         // Which error a template ends with can depend on how many hosts it is given, and so can its omissions.
         let exact =
             contents.filter(|contents| matches!(form, Form::Template(_)) && contents.left_out.is_empty());
@@ -75,15 +77,12 @@ impl Dependencies {
             shows_tags,
             spare_members,
             names: reads.names(),
-            leaders: reads_leaders.then(|| leaders(cx)),
+            leaders: reads_leaders.then(|| view.leaders.clone()),
             failed: failed.filter_map(|member| Some(member.ip()?.to_canonical())).collect(),
             selected: None,
         };
 
-        new.selected = cx.node.verifies_views().then(|| new.select(rule, &view.members, cx));
-        if rule.choice.service().is_some() {
-            new.verify(rule, cx);
-        }
+        new.selected = snapshot.is_verified.then(|| new.select(rule, &view.members, &view.services));
         new
     }
 
@@ -155,18 +154,22 @@ impl Dependencies {
     pub(super) fn verify(&self, rule: &FileRule, cx: &Cx<'_>) {
         if let Some(selected) = self.selected.as_ref().filter(|_| cx.node.verifies_views()) {
             let members: Vec<_> = cx.node.members().map(|member| of_member(&member)).collect();
-            debug_assert_eq!(*selected, self.select(rule, &members, cx), "a file follows all of its inputs");
+            debug_assert_eq!(
+                *selected,
+                self.select(rule, &members, cx.services),
+                "a file follows all of its inputs"
+            );
         }
     }
 
-    fn select(&self, rule: &FileRule, members: &[response::Member], cx: &Cx<'_>) -> Vec<Visible> {
+    fn select(&self, rule: &FileRule, members: &[response::Member], services: &Services) -> Vec<Visible> {
         let Dependencies { form, names, .. } = self;
-        let mut chosen = choose_services(names, &rule.choice, form, members, cx.services, |_| None);
+        let mut chosen = choose_services(names, &rule.choice, form, members, services, |_| None);
         if rule.keep_last {
-            let kept = keep_last::instances(names, &rule.choice, form, &chosen, members, cx.services);
+            let kept = keep_last::instances(names, &rule.choice, form, &chosen, members, services);
             keep_last::add(&rule.choice, &mut chosen, &kept);
         }
-        let extras = Extras::of_services(names, Vec::new(), &rule.choice, form, members, cx.services);
+        let extras = Extras::of_services(names, Vec::new(), &rule.choice, form, members, services);
 
         let instances = chosen.services.into_iter().map(|(_, host)| host);
         let instances = instances.chain(extras.instances.into_iter().map(|one| one.host));

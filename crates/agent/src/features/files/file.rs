@@ -1,40 +1,43 @@
-//! One generated file: its contents, its state, and what is logged about it.
+//! One generated file: its state, and what is logged about it. A [`Job`](super::job::Job) renders its contents.
 
 pub(super) mod draft;
+mod making;
+mod pending;
 mod revision;
 
+pub(super) use self::pending::Rendering;
+
+use self::pending::Pending;
+use super::Lost;
 use super::backends::Listing;
-use super::basis::{Basis, View, keep_presumed};
+use super::basis::Basis;
 use super::causes::Causes;
 use super::dependencies::Dependencies;
-use super::loaded::{Loaded, mentions};
+use super::loaded::Loaded;
 use super::lookups::{Lack, Lookups};
 use super::program::Program;
-use super::provenance::Provenance;
 use super::report::{Blocker, FileReport, FileState, HoldReason, summary};
 use super::round::{Change, End, fingerprint};
+use super::schedule::Urgency;
 use super::wanted_services::ServiceLookups;
-use super::{Lost, departed, shortage};
 use crate::config::entry::file::{FileRule, Source};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::io::Clock;
-use crate::limits::{FILE_PARTIAL_RENDERS, LEFT_OUT_NAMED};
 use crate::model::contact::StaleReason;
-use crate::model::host::{Distances, Host};
+use crate::model::host::Distances;
 use crate::model::records::of_member;
 use crate::model::service::{Provider, ServiceName, Services, changes};
-use crate::render::extras::{Extras, reads_values};
+use crate::render::extras::reads_values;
 use crate::render::given_templates::GivenTemplate;
-use crate::render::selector::{Chosen, choose_services, omit_expelled};
 use crate::render::template::Template;
-use crate::render::{Contents, Form, hosts, keep_last, prometheus};
+use crate::render::{Form, hosts};
 use crate::text::escape;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use villein_core::gotext;
-use villein_core::member::{Member, MemberHead, Status};
+use villein_core::member::Member;
 use villein_core::note::Level;
 use villein_core::time::Duration;
 use villein_template::Names;
@@ -62,7 +65,7 @@ pub(super) struct GeneratedFile {
     /// Set if it has values of the store.
     pub(super) lookups: Option<Lookups>,
     /// Warnings about the contents that were rendered last.
-    warnings: BTreeSet<String>,
+    warnings: Arc<BTreeSet<String>>,
     /// Number of members in the contents that were made last, and their distances there.
     members: usize,
     distances: Distances,
@@ -88,6 +91,9 @@ pub(super) struct GeneratedFile {
     progress: Progress,
     /// Whether a change has affected it for which no round is scheduled yet.
     has_news: bool,
+    pending: Option<Pending>,
+    /// Set if a change during its last render has affected it, until a round is scheduled for that.
+    late_news: Option<Urgency>,
     /// The changes since the last render, and those that are rendered but not written yet.
     new_causes: Causes,
     rendered_causes: Causes,
@@ -112,19 +118,6 @@ enum Progress {
     Loaded,
 }
 
-/// The result of a render, and what has gone into it.
-struct Rendered {
-    contents: Result<Contents, String>,
-    /// `None` if it has failed.
-    kept: Option<Kept>,
-    chosen: Chosen,
-    extras: Extras,
-    provenance: Provenance,
-}
-
-/// The services for which `keep_last` has added instances, with their number.
-type Kept = Vec<(String, usize)>;
-
 impl GeneratedFile {
     pub(super) fn new(rule: FileRule, lost: Arc<Lost>) -> GeneratedFile {
         let lookups = if let Source::Key(key) = &rule.source { Some(Lookups::of_key(key)) } else { None };
@@ -140,7 +133,7 @@ impl GeneratedFile {
             fault: None,
             lack: None,
             lookups,
-            warnings: BTreeSet::new(),
+            warnings: Arc::default(),
             members: 0,
             distances: Distances::default(),
             made: None,
@@ -156,6 +149,8 @@ impl GeneratedFile {
             dependencies: None,
             progress: Progress::Outdated,
             has_news: false,
+            pending: None,
+            late_news: None,
             new_causes: Causes::default(),
             rendered_causes: Causes::default(),
             report: FileReport::default(),
@@ -169,6 +164,10 @@ impl GeneratedFile {
         change: &changes::Change<'_>,
         cx: &Cx<'_>,
     ) {
+        if let Some(pending) = &mut self.pending {
+            return pending.on_host(states, change);
+        }
+
         let is_read = |name: &str| self.rule.choice.is_for(name) || self.names.contains(name);
         match self.dependencies.as_mut().map(|known| known.is_affected_by(&self.rule, states, cx)) {
             Some(true) => {
@@ -189,8 +188,12 @@ impl GeneratedFile {
         self.progress = Progress::Outdated;
     }
 
-    /// Whether the changes since the last call need a round.
+    /// Whether the changes since the last call need a round. Those during a render are judged when it ends.
     pub(super) fn take_news(&mut self, cx: &Cx<'_>) -> bool {
+        if self.pending.is_some() {
+            return false;
+        }
+
         let has_news = std::mem::take(&mut self.has_news);
         let is_affected = match &self.dependencies {
             Some(known) => has_news || known.has_other_leaders(cx),
@@ -222,9 +225,12 @@ impl GeneratedFile {
 
     /// Declares it right for the present if no change has affected it. A drain waits for that.
     pub(super) fn confirm(&mut self, cx: &Cx<'_>) {
-        if self.is_settled(cx) {
+        let is_from_template = self.is_from_template();
+        if let Some(pending) = &mut self.pending {
+            pending.is_behind_drain |= is_from_template && pending.job.snapshot.changes < cx.changes();
+        } else if self.is_settled(cx) {
             self.right_for = Some(cx.changes());
-        } else if matches!(self.rule.source, Source::Template(_)) && self.made_of < cx.changes() {
+        } else if is_from_template && self.made_of < cx.changes() {
             // Any later change may make it route to the drained host, and a round must follow then.
             self.dependencies = None;
         }
@@ -298,171 +304,6 @@ impl GeneratedFile {
         self.template.as_ref()
     }
 
-    /// Makes the new contents, and logs which members they cannot hold.
-    pub(super) fn make(&mut self, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Result<Vec<u8>, String> {
-        self.lack = None;
-        self.dependencies = None;
-        self.service_lookups = None;
-        self.progress = Progress::Rendered;
-        self.made_stale = self.basis.stale();
-        if let Some(reason) = self.made_stale.filter(|_| !self.follows_own_host(cx)) {
-            self.lack = Some(Lack::Lasting(HoldReason::Stale(reason)));
-            return Err(reason.to_string());
-        }
-
-        // Contents from a stale member list lack the changes of other hosts.
-        if self.made_stale.is_none() {
-            self.rendered_causes.append(std::mem::take(&mut self.new_causes));
-        }
-
-        self.report.warnings.clear();
-        self.report.invalid_keys.clear();
-        let form = match (&self.rule.source, &self.template) {
-            (Source::Format(form), _) => form.clone(),
-            (Source::Key(key), _) => {
-                return self.copy(&key.clone(), cx).inspect(|value| self.note_made(value, None));
-            }
-            (Source::Template(_), template) => Form::Template(template.clone().unwrap_or_default()),
-        };
-        let Rendered { contents, kept, chosen, mut extras, provenance } =
-            self.render_what_it_reads(&form, now, cx);
-        if let Some(kept) = kept {
-            self.report_kept(kept, cx);
-        }
-        let mut contents = self.complete(&form, contents, &extras, now, cx)?;
-        let revision = self.revise(&mut contents, (&form, &chosen, &mut extras), now, cx)?;
-        (self.members, self.made_of) = (contents.members, cx.changes());
-        self.log_warnings(&contents, cx);
-        if contents.members < self.rule.at_least {
-            // A template that fails for too many members is broken, so it is retried in case someone fixes it.
-            let were_enough = contents.members + contents.left_out.len() >= self.rule.at_least;
-            self.lack =
-                (!(were_enough && matches!(form, Form::Template(_)))).then(|| Lack::Lasting(self.too_few()));
-            self.report.lacking = shortage::lacking(&self.rule, cx);
-            return Err(self.too_few().to_string());
-        }
-
-        // Only such a file is ever rendered from the stored state.
-        let may_list_instances = matches!(form, Form::Template(_)) || self.rule.choice.service().is_some();
-        let (path, lookups) = (&self.rule.plan.path, self.lookups.as_ref());
-        if may_list_instances && !provenance.admit(path, lookups, now, &contents.bytes, cx) {
-            let reason = HoldReason::OlderState(self.made_stale.expect("restored state is stale"));
-            self.lack = Some(Lack::Lasting(reason));
-            return Err(reason.to_string());
-        }
-        self.made = Some(fingerprint(&contents.bytes));
-        self.note_made(&contents.bytes, revision);
-
-        if let Form::Template(template) = &form {
-            if self.made_stale.is_none() && cx.stale_services().is_none() {
-                self.service_lookups =
-                    Some(ServiceLookups::new(template, &self.named_services, &self.names, cx.services));
-            }
-
-            // No timer refreshes the distances in whole members that a template prints, so any change does.
-            if !template.text.contains("rtt_ms") && mentions(&contents.bytes, b"rtt_ms") {
-                self.dependencies = None;
-            }
-
-            let hosts = chosen.members.iter().chain(chosen.services.iter().map(|(_, host)| host));
-            let hosts = hosts.chain(extras.instances.iter().map(|one| &one.host));
-            self.backends.on_made(&self.rule, (hosts.clone(), &self.names), &contents.bytes, cx.services);
-            // A template is given the selected hosts even if it reads none, and no drain must wait for it then.
-            let named =
-                template.may_name_hosts().then(|| hosts.map(|host| host.member.name.clone()).collect());
-            self.loaded.on_made(named.unwrap_or_default(), revision);
-        }
-        Ok(contents.bytes)
-    }
-
-    /// Refuses a render that has lacked values, and adds the targets that only the present file remembers.
-    fn complete(
-        &mut self,
-        form: &Form,
-        contents: Result<Contents, String>,
-        extras: &Extras,
-        now: Option<&[u8]>,
-        cx: &Cx<'_>,
-    ) -> Result<Contents, String> {
-        if let Some((lookups, table)) = self.lookups.as_mut().zip(extras.values.as_deref()) {
-            let verdict = lookups.on_rendered(table, contents.is_ok());
-            self.lack = verdict.err();
-            self.report.lacks_values = verdict == Ok(false);
-            verdict.map_err(|_| "values are missing")?;
-        }
-        let mut contents = contents?;
-        self.report.invalid_keys = extras.invalid_keys();
-
-        if matches!(form, Form::Prometheus { .. }) && cx.clock.now < self.lost.until {
-            let mut lost = self.lost.names.clone();
-            lost.retain(|name| {
-                MemberHead::named(cx.node, name.as_bytes())
-                    .is_none_or(|member| member.status == Status::Failed)
-            });
-            cx.node.barred().for_each(|name| _ = lost.remove(&name.to_string()));
-            prometheus::keep(&mut contents, now.unwrap_or_default(), &lost);
-        }
-        Ok(contents)
-    }
-
-    /// Gives a template only the services that it has read before, and renders it again if it asks for others.
-    fn render_what_it_reads(&mut self, form: &Form, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Rendered {
-        let mut renders = 0;
-        loop {
-            let view = self.basis.view(&self.rule, form, &self.names, cx);
-            let mut chosen = self.choose(form, &view, cx);
-            let leaders = view.leading_hosts();
-            let mut extras = Extras::of_services(
-                &self.names,
-                leaders,
-                &self.rule.choice,
-                form,
-                &view.members,
-                &view.services,
-            );
-            extras.values = self.lookups.as_ref().map(Lookups::table);
-            extras.hides_values = self.lookups.is_some();
-            extras.revision = self.present_revision(now);
-            let result = self.render(form, &view, &mut chosen, &extras, now, cx);
-            renders += 1;
-
-            let read = extras.reads.names();
-            if !self.names.covers(&read) {
-                self.names.extend(&if renders < FILE_PARTIAL_RENDERS { read } else { Names::all() });
-                continue;
-            }
-
-            if matches!(self.basis, Basis::Present) {
-                let render = (&*extras.reads, result.as_ref().ok().map(|(contents, _)| contents));
-                self.dependencies = Some(Dependencies::new(&self.rule, form.clone(), render, &view, cx));
-            }
-            self.names = read;
-            let (contents, kept) = match result {
-                Ok((contents, kept)) => (Ok(contents), Some(kept)),
-                Err(why) => (Err(why), None),
-            };
-            return Rendered { contents, kept, chosen, extras, provenance: Provenance::of(&view, form, cx) };
-        }
-    }
-
-    fn choose(&self, form: &Form, view: &View<'_>, cx: &Cx<'_>) -> Chosen {
-        let choice = &self.rule.choice;
-        let mut chosen = choose_services(&self.names, choice, form, &view.members, &view.services, |name| {
-            Host::distance(name, cx.node)
-        });
-        if self.basis.presumes_failure() {
-            keep_presumed(&mut chosen, &self.names, choice, form, cx);
-        }
-
-        omit_expelled(&mut chosen, form, cx.node.barred());
-        if self.rule.omits_departed() {
-            chosen.members.retain(|Host { member, .. }| {
-                member.status != Status::Left.name() || departed::may_return(&member.name, cx.node)
-            });
-        }
-        chosen
-    }
-
     /// Whether it is made although the member list is stale, because it may list instances of this host.
     pub(super) fn follows_own_host(&self, cx: &Cx<'_>) -> bool {
         self.basis.stale().is_some()
@@ -475,61 +316,6 @@ impl GeneratedFile {
                 Source::Format(_) => self.rule.choice.service().is_some(),
                 Source::Key(_) => false,
             }
-    }
-
-    fn copy(&mut self, key: &[u8], cx: &Cx<'_>) -> Result<Vec<u8>, String> {
-        let value = self.lookups.as_ref().expect("a file with a key looks it up").only_value();
-        (self.lack, self.made_of) = (value.err(), cx.changes());
-        let value = value.map_err(|_| "its value is missing")?;
-        value
-            .map(|bytes| bytes.to_vec())
-            .ok_or_else(|| format!("the key '{}' does not exist", escape::line(key)))
-    }
-
-    /// Renders the chosen hosts, and those that `keep_last` adds to them.
-    fn render(
-        &mut self,
-        form: &Form,
-        view: &View<'_>,
-        chosen: &mut Chosen,
-        extras: &Extras,
-        now: Option<&[u8]>,
-        cx: &Cx<'_>,
-    ) -> Result<(Contents, Kept), String> {
-        let (node, choice) = (cx.node, &self.rule.choice);
-        let me = self.basis.own_host(cx);
-        let mut kept = BTreeMap::new();
-        if self.rule.keep_last {
-            kept = keep_last::instances(&self.names, choice, form, chosen, &view.members, &view.services);
-        }
-        kept.values_mut().flatten().for_each(|host| host.rtt_ms = Host::distance(&host.member.name, node));
-        let services = chosen.services.iter_mut().map(|(_, host)| host);
-        self.distances.steady(chosen.members.iter_mut().chain(services).chain(kept.values_mut().flatten()));
-        let without = (!kept.is_empty()).then(|| extras.render(form, chosen, &me, now));
-        keep_last::add(choice, chosen, &kept);
-        let contents = extras.render(form, chosen, &me, now)?;
-        // A service that the template does not show is no problem of this file.
-        if without.is_some_and(|without| without.is_ok_and(|without| without.bytes == contents.bytes)) {
-            kept.clear();
-        }
-        let text = self.template.as_ref().map_or("", |template| &template.text).to_ascii_lowercase();
-        let is_named = |ServiceName(name): &ServiceName| {
-            choice.is_for(name) || mentions(text.as_bytes(), name.to_ascii_lowercase().as_bytes())
-        };
-        if kept.keys().any(is_named) {
-            kept.retain(|name, _| is_named(name));
-        }
-        Ok((contents, kept.into_iter().map(|(name, hosts)| (name.0, hosts.len())).collect()))
-    }
-
-    fn report_kept(&mut self, kept: Kept, cx: &mut Cx<'_>) {
-        let is_new = |name: &String| !self.report.kept.iter().any(|(known, _)| known == name);
-        for (service, _) in kept.iter().filter(|(name, _)| is_new(name)) {
-            let text =
-                format!("file {} keeps the last known instances of {service}: none is healthy", self.shown());
-            cx.log(Level::Warn, "agent", &text);
-        }
-        self.report.kept = kept;
     }
 
     /// Whether the last round has left the file as it should be.
@@ -557,28 +343,6 @@ impl GeneratedFile {
         }
     }
 
-    /// Logs new warnings about the contents, and keeps all of them for `doctor`.
-    fn log_warnings(&mut self, contents: &Contents, cx: &mut Cx<'_>) {
-        let name = self.shown();
-        let lacking = contents.left_out.iter().map(|why| format!("{name} omits a member: {why}"));
-        let all: Vec<String> =
-            lacking.chain(contents.remarks.iter().map(|text| format!("{name}: {text}"))).collect();
-        let some = |warnings: Vec<&String>| {
-            let more = warnings.len().saturating_sub(LEFT_OUT_NAMED);
-            let rest =
-                (more > 0).then(|| format!("{name}: {more} more warnings; 'villein render' shows them all"));
-            warnings.into_iter().take(LEFT_OUT_NAMED).cloned().chain(rest).collect::<Vec<_>>()
-        };
-        let invalid = self.report.invalid_keys.values();
-        let skipped: Vec<_> =
-            invalid.map(|why| format!("{name} skips a value: {}", escape::line(why.as_bytes()))).collect();
-        for text in some(all.iter().chain(&skipped).filter(|text| !self.warnings.contains(*text)).collect()) {
-            cx.log(Level::Warn, "agent", &format!("file {text}"));
-        }
-        self.report.warnings = some(all.iter().collect());
-        self.warnings = all.into_iter().chain(skipped).collect();
-    }
-
     /// Leaves the file as it is, and logs why, once.
     pub(super) fn hold(&mut self, reason: HoldReason, cx: &mut Cx<'_>) {
         if self.held_for.replace(reason) != Some(reason) {
@@ -592,10 +356,6 @@ impl GeneratedFile {
             cx.log(level, "agent", &format!("file {} not updated: {reason}{rest}", self.shown()));
         }
         self.report.state = Some(FileState::Held(reason));
-    }
-
-    fn too_few(&self) -> HoldReason {
-        HoldReason::TooFewMembers { members: self.members, at_least: self.rule.at_least }
     }
 
     /// Whether another attempt is worth while after this end. What is lacking comes only by a change.
@@ -669,8 +429,14 @@ impl GeneratedFile {
     /// Whether the file routes traffic, and this member may be among its targets, now or still.
     pub(super) fn routes_to(&self, member: &Member, services: &Services) -> bool {
         let may_name_hosts = self.template.as_ref().is_none_or(Template::may_name_hosts);
-        self.is_from_template()
-            && (may_name_hosts && self.selects(member, services) || self.loaded.may_have(member))
+        let may_be_given = self.selects(member, services) || self.may_be_rendering(member);
+        self.is_from_template() && (may_name_hosts && may_be_given || self.loaded.may_have(member))
+    }
+
+    /// Whether a render is under way that may list this member, although the present state would not.
+    fn may_be_rendering(&self, member: &Member) -> bool {
+        let Some(pending) = &self.pending else { return false };
+        self.made_stale.is_some() || pending.may_be_behind_on(&member.name)
     }
 
     /// Whether its template is given this member, or may ask for one of its instances.

@@ -6,7 +6,7 @@ mod confirmation;
 mod watch;
 
 use self::confirmation::{Evidence, Occasion};
-use super::file::GeneratedFile;
+use super::file::{GeneratedFile, Rendering};
 use super::inquiry::{Finding, Inquiry, Reply, Target};
 use super::manifest::Manifest;
 use super::report::{HoldReason, Wait};
@@ -18,6 +18,7 @@ use crate::cx::child::output::explained;
 use crate::cx::child::timeout::redacted;
 use crate::cx::child::{Command, log_unredacted};
 use crate::cx::ids::FileOwner;
+use crate::io::render::{RenderId, RenderOutput};
 use crate::io::{ChildId, ChildStatus, FileContents, FileId, FileOp, Overwrite};
 use crate::limits::{FILE_LOOK, LOADED_AGAIN};
 use crate::model::contact::StaleReason;
@@ -110,6 +111,7 @@ impl Purpose {
 #[derive(Debug)]
 enum Awaited {
     Template(FileId),
+    Render(RenderId),
     File(FileId),
     Command(Command),
     Program(Inquiry, Occasion),
@@ -206,7 +208,7 @@ impl Group {
     pub(super) fn wait(&self) -> Option<(Wait, Instant)> {
         let OpenRound { awaited, awaited_since, .. } = self.running.as_ref()?;
         let wait = match awaited {
-            Awaited::Template(_) | Awaited::File(_) => Wait::Disk,
+            Awaited::Template(_) | Awaited::Render(_) | Awaited::File(_) => Wait::Disk,
             Awaited::Command(_) | Awaited::Repair { .. } => Wait::Command,
             Awaited::Program(..) => Wait::Program,
         };
@@ -348,12 +350,55 @@ impl Group {
                 let made = match self.files.iter_mut().find(|file| file.rule.plan.path == path) {
                     // A reload has given it a template while this one was read.
                     Some(file) if file.unread_template().is_none() => file.make(now, cx),
-                    Some(file) => file.take_template(result.clone()).and_then(|()| file.make(now, cx)),
-                    None => Err(FORGOTTEN.to_owned()),
+                    Some(file) => match file.take_template(result.clone()) {
+                        Ok(()) => file.make(now, cx),
+                        Err(why) => Rendering::Done(Err(why)),
+                    },
+                    None => Rendering::Done(Err(FORGOTTEN.to_owned())),
                 };
-                self.resume(Answer::Made(made), manifest, cx);
+                let Some(running) = self.running.take() else { return };
+                self.on_rendering(running, made, manifest, cx);
             }
             _ => {}
+        }
+    }
+
+    /// Takes the output of a render, if this group waits for it.
+    pub(super) fn on_rendered(
+        &mut self,
+        id: RenderId,
+        output: &mut Option<RenderOutput>,
+        manifest: &mut Manifest,
+        cx: &mut Cx<'_>,
+    ) {
+        let is_awaited =
+            |running: &mut OpenRound| matches!(running.awaited, Awaited::Render(own) if own == id);
+        let Some(running) = self.running.take_if(is_awaited) else { return };
+        let Step::Make(path, now) = running.round.wish() else { unreachable!("only that step renders") };
+        let Some(file) = self.file_mut(path).filter(|file| file.awaits(id)) else {
+            // A reload has replaced or removed the file.
+            return self.pursue(running, manifest, cx);
+        };
+
+        let made = file.on_made(output.take().unwrap_or_default(), now, cx);
+        if let Some(urgency) = file.take_late_news() {
+            self.schedule.change(urgency, cx.clock.now);
+        }
+        self.advance(running, Answer::Made(made), manifest, cx);
+    }
+
+    fn on_rendering(
+        &mut self,
+        running: OpenRound,
+        rendering: Rendering<Result<Vec<u8>, String>>,
+        manifest: &mut Manifest,
+        cx: &mut Cx<'_>,
+    ) {
+        match rendering {
+            Rendering::Done(made) => self.advance(running, Answer::Made(made), manifest, cx),
+            Rendering::Pending(id) => {
+                self.wait_for(OpenRound { awaited: Awaited::Render(id), ..running }, cx)
+            }
         }
     }
 
@@ -484,10 +529,10 @@ impl Group {
                     file.on_read(running.round.loaded(), now);
                 }
                 let made = match file {
-                    None => Err(FORGOTTEN.to_owned()),
+                    None => Rendering::Done(Err(FORGOTTEN.to_owned())),
                     Some(file) if running.purpose.spares(file, now, cx) => {
                         running.spared.insert(path.to_owned());
-                        Ok(now.unwrap_or_default().to_vec())
+                        Rendering::Done(Ok(now.unwrap_or_default().to_vec()))
                     }
                     Some(file) => match file.unread_template() {
                         Some(template) => {
@@ -500,7 +545,7 @@ impl Group {
                         None => file.make(now, cx),
                     },
                 };
-                return self.advance(running, Answer::Made(made), manifest, cx);
+                return self.on_rendering(running, made, manifest, cx);
             }
             Step::Run(_) if running.round.is_reloading() => self.begin_reload(&mut running, cx),
             Step::Run(line) => Awaited::Command(Command::start_for_file(&line, cx)),

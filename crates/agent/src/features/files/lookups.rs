@@ -22,7 +22,7 @@ pub(super) enum Lack {
     Lasting(HoldReason),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Lookups {
     /// A hash of the template, and whether it has ever had all its values.
     pub(super) template: u64,
@@ -103,6 +103,14 @@ impl Lookups {
         self.was_complete |= has_succeeded && verdict == Ok(true);
         self.has_news = true;
         verdict
+    }
+
+    /// Continues with the copy that a render has used, unless that was of another template. The next [`update`](Lookups::update)
+    /// then finds the values that have changed during the render.
+    pub(super) fn adopt(&mut self, rendered: Lookups) {
+        if self.template == rendered.template {
+            *self = Lookups { was_complete: self.was_complete || rendered.was_complete, ..rendered };
+        }
     }
 
     /// Takes the present outcomes, and returns whether the file needs a round.

@@ -17,6 +17,7 @@ mod file;
 mod group;
 mod groups;
 mod inquiry;
+pub(crate) mod job;
 mod loaded;
 mod lookups;
 mod manifest;
@@ -56,6 +57,7 @@ use self::wanted_services::WantedServices;
 use crate::cx::Cx;
 use crate::cx::file_stamps::{FileKey, FileStamps};
 use crate::io::mounts::FoundMounts;
+use crate::io::render::{RenderId, RenderOutput};
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::FILE_GLANCE;
 use crate::model::contact::StaleReason;
@@ -141,6 +143,7 @@ pub(crate) enum Input<'a> {
     /// The store's answer for a scope that templates read.
     Value(&'a kv::Scope, kv::Outcome),
     File(FileId, Result<Option<FileContents>, &'a str>),
+    Rendered(RenderId, RenderOutput),
     /// The containers that have generated files as mounts of their own.
     Mounts(FoundMounts),
     /// A command or a question to a program has ended with this output.
@@ -211,6 +214,10 @@ impl Files {
             Input::Hurry(member) => self.hurry(member, cx),
             Input::Value(scope, outcome) => self.values.on_answer(scope, outcome, cx),
             Input::File(id, result) => self.on_file(id, result, cx),
+            Input::Rendered(id, output) => {
+                let mut output = Some(output);
+                self.advance(cx, |group, manifest, cx| group.on_rendered(id, &mut output, manifest, cx));
+            }
             Input::Mounts(found) => self.mounts.on_found(found, &self.groups, cx),
             Input::Child(id, status, output) => {
                 self.disk_checks.on_child((id, status), output, &mut self.groups, cx);

@@ -3,8 +3,8 @@
 //! Invariant: it never writes the file, and never runs its `reload`. Its only write is the draft for `check`, which it removes.
 
 use super::basis::{Basis, Proposal};
-use super::file::GeneratedFile;
 use super::file::draft::{Draft, NoDraft};
+use super::file::{GeneratedFile, Rendering};
 use super::group::{command_result, start_operation};
 use super::report::HoldReason;
 use super::round::{check_command, preview_path};
@@ -16,6 +16,7 @@ use crate::cx::child::Command;
 use crate::cx::effect::Effect;
 use crate::cx::ids::{ChildOwner, FileOwner};
 use crate::cx::request::{KvAsk, KvClient};
+use crate::io::render::{RenderId, RenderOutput};
 use crate::io::{ChildId, ChildStatus, Contents, FileId, FileOp};
 use crate::limits::{FILE_COMMAND, PREVIEW_VALUE_ROUNDS, PREVIEW_WAIT};
 use crate::model::encryption::EncryptedPrefixes;
@@ -54,6 +55,12 @@ pub(crate) struct FilePreview {
 enum Stage {
     ReadFile(FileId),
     ReadTemplate(FileId),
+    /// The proposed file is rendered; or the running one, once there is a draft to compare it with.
+    Render {
+        id: RenderId,
+        repeats: usize,
+        new: Option<Draft>,
+    },
     /// These scopes have been asked for.
     Values(Vec<Scope>),
     WriteDraft(FileId),
@@ -280,6 +287,7 @@ impl FilePreview {
         let what = match self.stage {
             Stage::Check(_) => "the check command of",
             Stage::Values(_) => "the keys of",
+            Stage::Render { .. } => "the render of",
             _ => "the disk with",
         };
         format!("{what} {}", self.effect.path)
@@ -293,6 +301,7 @@ impl FilePreview {
                 self.effect.check = Some(result);
                 self.remove_draft(cx)
             }
+            Stage::Render { .. } => return,
             _ if cx.clock.now < self.until => return,
             Stage::Values(asked) => {
                 for scope in std::mem::take(asked) {
@@ -317,7 +326,7 @@ impl FilePreview {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match &self.stage {
             Stage::Check(command) => command.deadline(),
-            Stage::Done => None,
+            Stage::Render { .. } | Stage::Done => None,
             _ => Some(self.until),
         }
     }
@@ -352,13 +361,58 @@ impl FilePreview {
         self.effect.is_redefined = self.differs_from_running();
         self.effect.is_secret |= self.proposed.lookups.is_some();
         self.effect.template = self.proposed.template().cloned();
+        self.draft(0, None, cx)
+    }
 
-        let result = draft(&mut self.proposed, &self.values, self.effect.old.as_deref(), cx);
+    /// Renders the proposed file; or the running one, to compare it with `new`.
+    fn draft(&mut self, repeats: usize, new: Option<Draft>, cx: &mut Cx<'_>) -> Stage {
+        let file = self.running.as_mut().filter(|_| new.is_some()).unwrap_or(&mut self.proposed);
+        if let Some(lookups) = &mut file.lookups {
+            lookups.update(|scope| self.values.get(scope).cloned());
+        }
+        match file.draft(self.effect.old.as_deref(), cx) {
+            Rendering::Done(result) => self.on_drafted(result, repeats, new, cx),
+            Rendering::Pending(id) => Stage::Render { id, repeats, new },
+        }
+    }
+
+    /// Takes the output of a render, if this preview waits for it.
+    pub(crate) fn on_rendered(&mut self, render: RenderId, output: RenderOutput, cx: &mut Cx<'_>) {
+        let Stage::Render { id, repeats, new } = &mut self.stage else { return };
+        if *id == render {
+            let (repeats, new) = (*repeats, new.take());
+            let file = self.running.as_mut().filter(|_| new.is_some()).unwrap_or(&mut self.proposed);
+            let result = file.on_drafted(output, self.effect.old.as_deref(), cx);
+            let next = self.on_drafted(result, repeats, new, cx);
+            self.enter(next, cx);
+        }
+    }
+
+    fn on_drafted(
+        &mut self,
+        mut result: Result<Draft, NoDraft>,
+        repeats: usize,
+        new: Option<Draft>,
+        cx: &mut Cx<'_>,
+    ) -> Stage {
+        // Each render that goes round again has asked for a scope that no earlier one has.
+        let file = self.running.as_ref().filter(|_| new.is_some()).unwrap_or(&self.proposed);
+        if matches!(result, Err(NoDraft::NeedsValues)) && unknown_scopes(file, &self.values).is_empty() {
+            if repeats < self.values.len() {
+                return self.draft(repeats + 1, new, cx);
+            }
+            result = Err(NoDraft::Failed("it reads other keys in each render".to_owned()));
+        }
+        if let Some(new) = new {
+            return self.evaluate(new, result.ok(), cx);
+        }
+
         let gains_secret = |lookups| secrets::gains_secret(lookups, &self.readable, &self.prefixes);
         self.effect.gains_secret = self.proposed.lookups.as_ref().is_some_and(gains_secret);
 
         match result {
-            Ok(draft) => self.evaluate(draft, cx),
+            Ok(draft) if self.running.is_some() => self.draft(0, Some(draft), cx),
+            Ok(draft) => self.evaluate(draft, None, cx),
             Err(NoDraft::NeedsValues) => self.ask_for_values(cx),
             Err(NoDraft::Held(reason)) => self.hold(reason),
             Err(NoDraft::Failed(why)) => self.fail(why),
@@ -382,7 +436,7 @@ impl FilePreview {
     }
 
     /// Compares the draft with what the running file shows, and has it checked if the agent would write it.
-    fn evaluate(&mut self, new: Draft, cx: &mut Cx<'_>) -> Stage {
+    fn evaluate(&mut self, new: Draft, old: Option<Draft>, cx: &mut Cx<'_>) -> Stage {
         // The render has shown that the template works, but the agent does not know the cluster that it would list.
         if let Some(reason) = cx.stale_services() {
             return self.hold(HoldReason::Stale(reason));
@@ -390,7 +444,7 @@ impl FilePreview {
 
         let now = self.effect.old.as_deref();
         (self.effect.services, self.effect.has_members) = new.shown();
-        if let Some(Ok(old)) = self.running.as_mut().map(|running| draft(running, &self.values, now, cx)) {
+        if let Some(old) = old {
             (self.effect.running_services, self.effect.has_running_members) = old.shown();
             let lost = old.services.into_iter().filter(|service| !new.services.contains(service));
             self.effect.lost_services = lost.map(|service| service.0).collect();
@@ -427,26 +481,6 @@ impl FilePreview {
         let path = preview_path(&self.proposed.rule.plan.path);
         Stage::RemoveDraft(start_operation(OWNER, path, FileOp::Remove, None, cx))
     }
-}
-
-/// Renders a file until it has all that it reads of these values. It needs more only if they lack a scope.
-fn draft(
-    file: &mut GeneratedFile,
-    values: &BTreeMap<Scope, Values>,
-    now: Option<&[u8]>,
-    cx: &mut Cx<'_>,
-) -> Result<Draft, NoDraft> {
-    // Each render that goes round again has asked for a scope that no earlier one has.
-    for _ in 0..=values.len() {
-        if let Some(lookups) = &mut file.lookups {
-            lookups.update(|scope| values.get(scope).cloned());
-        }
-        match file.draft(now, cx) {
-            Err(NoDraft::NeedsValues) if unknown_scopes(file, values).is_empty() => {}
-            result => return result,
-        }
-    }
-    Err(NoDraft::Failed("it reads other keys in each render".to_owned()))
 }
 
 fn unknown_scopes(file: &GeneratedFile, values: &BTreeMap<Scope, Values>) -> Vec<Scope> {

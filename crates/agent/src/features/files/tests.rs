@@ -31,6 +31,11 @@ fn run(files: &mut Files, result: Result<(), &str>, test: &mut TestCx) -> FileRe
             .actions()
             .filter_map(|action| if let Action::File { id, .. } = action { Some(id) } else { None })
             .collect();
+        for action in out.actions() {
+            if let Action::Render { id, job } = action {
+                files.handle(Input::Rendered(id, job.run()), &mut test.cx());
+            }
+        }
         for id in ids {
             files.handle(Input::File(id, result.map(|()| None)), &mut test.cx());
         }

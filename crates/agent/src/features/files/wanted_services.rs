@@ -37,7 +37,7 @@ pub(crate) enum Supply {
 }
 
 /// What one render has looked up. The names are in lower case.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ServiceLookups {
     offered: BTreeSet<String>,
     unknown: BTreeSet<String>,

@@ -13,7 +13,7 @@ use villein_core::member::Member;
 use villein_core::text::Text;
 
 /// One state of a host. It shares its list with the catalog.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Provider {
     pub(crate) member: Member,
     pub(crate) health: Health,

@@ -20,6 +20,7 @@ use crate::cx::ids::FanOutOwner;
 use crate::features::duties::Listing;
 use crate::features::files::{Fate, FileEffect, FilePreview, Proposal};
 use crate::io::preflight::Preflight;
+use crate::io::render::{RenderId, RenderOutput};
 use crate::io::{ChildId, ChildStatus, FileId};
 use crate::records::View;
 use std::sync::Arc;
@@ -51,6 +52,7 @@ pub(super) struct Preview {
 pub(crate) enum Answer<'a> {
     Child(ChildId, &'a ChildStatus, &'a [u8]),
     File(FileId, Result<Option<Vec<u8>>, String>),
+    Rendered(RenderId, RenderOutput),
     Value(&'a Scope, Outcome),
     Voters(u64, &'a Answers),
     /// The files that every user can read.
@@ -95,6 +97,7 @@ impl Preview {
             (Answer::Child(id, status, output), None) => self.trials.on_child(id, status, output, cx),
             (Answer::Child(id, status, output), Some(file)) => file.on_child(id, status, output, cx),
             (Answer::File(id, result), Some(file)) => file.on_file(id, result, cx),
+            (Answer::Rendered(id, output), Some(file)) => file.on_rendered(id, output, cx),
             (Answer::Value(scope, outcome), Some(file)) => file.on_value(scope, outcome, cx),
             (Answer::Value(scope, outcome), None) => self.needed_keys.on_value(scope, outcome),
             (Answer::Public(paths), _) => {
@@ -103,7 +106,7 @@ impl Preview {
                 }
             }
             // It was given up.
-            (Answer::File(..), None) => {}
+            (Answer::File(..) | Answer::Rendered(..), None) => {}
         }
     }
 

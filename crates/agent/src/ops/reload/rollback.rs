@@ -176,9 +176,12 @@ impl Rollback {
             (Step::Previewing(_, Some(file)), Answer::Value(scope, outcome)) => {
                 file.on_value(scope, outcome, cx);
             }
+            (Step::Previewing(_, Some(file)), Answer::Rendered(id, output)) => {
+                file.on_rendered(id, output, cx)
+            }
             (_, Answer::Child(id, status, _)) => self.previous.added.on_child(id, status),
             (_, Answer::File(id, result)) => self.previous.added.on_file(id, result, cx),
-            (_, Answer::Value(..) | Answer::Voters(..) | Answer::Public(_)) => {}
+            (_, Answer::Rendered(..) | Answer::Value(..) | Answer::Voters(..) | Answer::Public(_)) => {}
         }
     }
 

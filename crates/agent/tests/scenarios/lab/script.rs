@@ -100,6 +100,9 @@ pub(crate) struct Machine {
     pub(crate) greeting: &'static [u8],
     /// Its load balancer, if the test needs one that reads its file.
     pub(crate) proxy: Option<Proxy>,
+    /// How long each render takes, and how many there have been.
+    pub(crate) render_time: Duration,
+    pub(crate) renders: usize,
     /// The result of each search for mounted files.
     pub(crate) mounts: FoundMounts,
     /// Processes of an earlier agent for which this one waits.
@@ -169,6 +172,11 @@ impl Environment for Script {
                 conn: conn @ (Conn::Rpc(number) | Conn::Dns(number) | Conn::Http(number)),
                 op,
             } => machine.on_client((conn, number), op).map(|event| Input::Conn { conn, event }.into()),
+            Action::Render { id, job } => {
+                machine.renders += 1;
+                let delay = machine.render_time;
+                return world.post(host, delay, Input::Rendered { id, output: job.run() });
+            }
             Action::Conn { .. }
             | Action::File { .. }
             | Action::FileAs { .. }

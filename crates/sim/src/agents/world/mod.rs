@@ -487,6 +487,11 @@ impl<E: Environment> World<E> {
                 };
                 self.begin_disk_job(host, DiskJob::file(id, path, op));
             }
+            // It takes time, so that changes arrive meanwhile.
+            Action::Render { id, job } => {
+                let delay = self.quick();
+                self.post(host, delay, Input::Rendered { id, output: job.run() });
+            }
             Action::Review(_) => self.post(host, Duration::ZERO, Input::Reviewed(Box::default())),
             // No container mounts a file.
             Action::Observe { id, .. } => {

@@ -4,38 +4,20 @@
 
 use std::collections::BTreeSet;
 
-use super::{GeneratedFile, Rendered};
+use super::making::NOT_AWAITED;
+use super::{GeneratedFile, Rendering};
 use crate::config::entry::file::Source;
 use crate::cx::Cx;
 use crate::features::files::basis::Basis;
+pub(in crate::features::files) use crate::features::files::job::Draft;
+use crate::features::files::job::{Product, Purpose};
 use crate::features::files::lookups::{Lack, Lookups};
 use crate::features::files::report::HoldReason;
-use crate::limits::PREVIEW_SERVICES;
-use crate::model::host::Host;
-use crate::model::service::ServiceName;
+use crate::io::render::RenderOutput;
 use crate::render::Form;
-use crate::render::extras::{Extras, reads_values};
-use crate::render::selector::Chosen;
+use crate::render::extras::reads_values;
+use crate::render::revision::Revision;
 use crate::render::template::Template;
-
-/// What a render yields.
-#[derive(Debug)]
-pub(in crate::features::files) struct Draft {
-    pub(in crate::features::files) bytes: Vec<u8>,
-    /// `None` for the value of a key.
-    pub(in crate::features::files) members: Option<usize>,
-    /// The services of which it shows a healthy instance.
-    pub(in crate::features::files) services: BTreeSet<ServiceName>,
-    pub(in crate::features::files) warnings: Vec<String>,
-}
-
-impl Draft {
-    /// The names of its services, and whether it lists members.
-    pub(in crate::features::files) fn shown(&self) -> (Vec<String>, bool) {
-        let names = self.services.iter().map(|ServiceName(name)| name.to_ascii_lowercase());
-        (names.collect(), self.members > Some(0))
-    }
-}
 
 /// Why there is no draft.
 #[derive(Debug)]
@@ -69,66 +51,56 @@ impl GeneratedFile {
         self.rule.is_same(&other.rule) && self.template == other.template
     }
 
-    /// Renders it for a file that holds `now`. `at_least` is left to the caller.
+    /// Begins to render it for a file that holds `now`. `at_least` is left to the caller.
     pub(in crate::features::files) fn draft(
         &mut self,
         now: Option<&[u8]>,
         cx: &mut Cx<'_>,
-    ) -> Result<Draft, NoDraft> {
+    ) -> Rendering<Result<Draft, NoDraft>> {
         self.lack = None;
-        self.try_draft(now, cx).map_err(|why| match self.lack {
+        let form = match (&self.rule.source, &self.template) {
+            (Source::Format(form), _) => form.clone(),
+            (Source::Template(_), Some(template)) => Form::Template(template.clone()),
+            (Source::Template(_), None) => {
+                return Rendering::Done(Err(NoDraft::Failed("its template was never read".to_owned())));
+            }
+            (Source::Key(key), _) => {
+                return Rendering::Done(match self.copy(&key.clone(), cx) {
+                    Ok(bytes) => {
+                        Ok(Draft { bytes, members: None, services: BTreeSet::new(), warnings: Vec::new() })
+                    }
+                    Err(why) => Err(self.no_draft(why)),
+                });
+            }
+        };
+        Rendering::Pending(self.start_render(Purpose::Draft, form, now, cx))
+    }
+
+    /// Takes the output of the render that it [awaits](GeneratedFile::awaits). The draft has the revision of `now`, if there is one.
+    pub(in crate::features::files) fn on_drafted(
+        &mut self,
+        output: RenderOutput,
+        now: Option<&[u8]>,
+        _: &mut Cx<'_>,
+    ) -> Result<Draft, NoDraft> {
+        let pending = self.pending.take().ok_or_else(|| NoDraft::Failed(NOT_AWAITED.to_owned()))?;
+        let outcome = pending.outcome(output);
+        self.carry(outcome.carried, outcome.has_values);
+
+        let Product::Draft(mut draft) = outcome.product.map_err(|why| self.no_draft(why))? else {
+            unreachable!("a file that is written is not asked for a draft")
+        };
+        if let Some(present) = self.present_revision(now) {
+            Revision::PLACEHOLDER.replace(&mut draft.bytes, present);
+        }
+        Ok(draft)
+    }
+
+    fn no_draft(&self, why: String) -> NoDraft {
+        match self.lack {
             Some(Lack::Brief) => NoDraft::NeedsValues,
             Some(Lack::Lasting(reason)) => NoDraft::Held(reason),
             None => NoDraft::Failed(why),
-        })
-    }
-
-    fn try_draft(&mut self, now: Option<&[u8]>, cx: &mut Cx<'_>) -> Result<Draft, String> {
-        let form = match (&self.rule.source, &self.template) {
-            (Source::Format(form), _) => form.clone(),
-            (Source::Template(_), template) => {
-                Form::Template(template.clone().ok_or("its template was never read")?)
-            }
-            (Source::Key(key), _) => {
-                let bytes = self.copy(&key.clone(), cx)?;
-                return Ok(Draft { bytes, members: None, services: BTreeSet::new(), warnings: Vec::new() });
-            }
-        };
-
-        let Rendered { contents, chosen, extras, .. } = self.render_what_it_reads(&form, now, cx);
-        let rendered = contents.as_ref().map_or_default(|contents| contents.bytes.clone());
-        let contents = self.complete(&form, contents, &extras, now, cx)?;
-
-        // A template may read a service and then drop all its instances, so only a render without them can tell.
-        let mut services = self.offered_services(&chosen, &extras);
-        if services.len() <= PREVIEW_SERVICES {
-            let me = self.basis.own_host(cx);
-            services.retain(|ServiceName(name)| {
-                let without =
-                    extras.without_service(name).render(&form, &self.without(name, &chosen), &me, now);
-                !without.is_ok_and(|without| without.bytes == rendered)
-            });
         }
-
-        let omitted = contents.left_out.iter().map(|why| format!("omits a member: {why}"));
-        let warnings = omitted.chain(contents.remarks).collect();
-        Ok(Draft { bytes: contents.bytes, members: Some(contents.members), services, warnings })
-    }
-
-    /// The services of which a render has been given a healthy instance.
-    fn offered_services(&self, chosen: &Chosen, extras: &Extras) -> BTreeSet<ServiceName> {
-        let in_service = chosen.services.iter().filter(|(_, host)| host.takes_work());
-        let mut names: Vec<String> = in_service.map(|(name, _)| name.clone()).collect();
-        names.extend(extras.healthy_services().map(str::to_owned));
-        if chosen.members.iter().any(Host::takes_work) {
-            names.extend(self.rule.choice.service().map(ToString::to_string));
-        }
-        names.into_iter().map(ServiceName).collect()
-    }
-
-    fn without(&self, service: &str, chosen: &Chosen) -> Chosen {
-        let others = chosen.services.iter().filter(|(name, _)| !ServiceName(name).is(service));
-        let members = if self.rule.choice.is_for(service) { Vec::new() } else { chosen.members.clone() };
-        Chosen { members, services: others.cloned().collect() }
     }
 }

@@ -5,60 +5,53 @@
 use super::GeneratedFile;
 use crate::cx::Cx;
 use crate::features::files::inquiry::{Patience, Reply, Target};
-use crate::features::files::lookups::Lookups;
 use crate::features::files::program::Version;
 use crate::features::files::report::{HoldReason, ReloadFault};
 use crate::features::files::verdicts::Origin;
-use crate::render::extras::Extras;
 use crate::render::revision::Revision;
-use crate::render::selector::Chosen;
-use crate::render::{Contents, Form};
+use crate::render::template::Template;
 use villein_core::member::Member;
 use villein_core::note::Level;
 use xxhash_rust::xxh64::xxh64;
 
-const UNUSED: &str = "its template does not print 'revision' unchanged, so 'loaded' confirms nothing";
-
 impl GeneratedFile {
-    /// The revision with which a render shows whether anything else has changed; `None` without `loaded`.
+    /// The revision of these contents; `None` without `loaded`.
     pub(super) fn present_revision(&self, now: Option<&[u8]>) -> Option<Revision> {
         self.rule.loaded.as_ref()?;
-        Some(now.and_then(|now| self.program.identify(now).revision).unwrap_or(Revision::PLACEHOLDER))
+        self.program.identify(now?).revision
     }
 
-    /// Renders contents that differ from the file again, with a new revision. Returns the one that they have.
-    pub(super) fn revise(
+    /// Replaces the placeholder in new contents: by the file's revision if nothing else differs, or else by a new one.
+    pub(super) fn revise(&mut self, contents: &mut [u8], now: Option<&[u8]>) -> Revision {
+        if let Some((present, now)) = self.present_revision(now).zip(now)
+            && now.len() == contents.len()
+        {
+            let mut unchanged = contents.to_vec();
+            Revision::PLACEHOLDER.replace(&mut unchanged, present);
+            if unchanged == now {
+                contents.copy_from_slice(now);
+                return present;
+            }
+        }
+
+        let revision = self.program.revisions.draw();
+        Revision::PLACEHOLDER.replace(contents, revision);
+        revision
+    }
+
+    /// Remembers new contents, if a program is reloaded or asked about them. `values` is the hash of their values.
+    pub(super) fn note_made(
         &mut self,
-        contents: &mut Contents,
-        (form, chosen, extras): (&Form, &Chosen, &mut Extras),
-        now: Option<&[u8]>,
-        cx: &Cx<'_>,
-    ) -> Result<Option<Revision>, String> {
-        let Some(mut revision) = extras.revision else { return Ok(None) };
-        if revision.is_in(&contents.bytes) && now != Some(&contents.bytes) {
-            revision = self.program.revisions.draw();
-            extras.revision = Some(revision);
-            contents.bytes = extras.render(form, chosen, &self.basis.own_host(cx), now)?.bytes;
-        }
-
-        // No reload could ever be confirmed, and failing them all would freeze the load balancer.
-        if !revision.is_in(&contents.bytes) {
-            contents.remarks.push(UNUSED.to_owned());
-            return Ok(None);
-        }
-        Ok(Some(revision))
-    }
-
-    /// Remembers new contents, if a program is reloaded or asked about them.
-    pub(super) fn note_made(&mut self, contents: &[u8], revision: Option<Revision>) {
+        contents: &[u8],
+        revision: Option<Revision>,
+        template: Option<&Template>,
+        values: u64,
+    ) {
         if !self.rule.has_program() {
             return;
         }
-        let origin = Origin {
-            entry: self.rule.hash(),
-            template: self.template.as_ref().map_or(0, |template| xxh64(template.text.as_bytes(), 0)),
-            values: self.lookups.as_ref().map_or(0, Lookups::hash_of_values),
-        };
+        let template = template.map_or(0, |template| xxh64(template.text.as_bytes(), 0));
+        let origin = Origin { entry: self.rule.hash(), template, values };
         self.program.made = Some(Version::rendered(contents, revision, origin));
     }
 
