@@ -4,6 +4,8 @@
 //! check. So each checks again once all members know of its drain, and then ends it. Invariant: after a refusal, the same
 //! things are drained as before.
 
+use std::slice;
+
 use villein_agent::client::drain::{self, AddressLoss, Order, Target};
 use villein_agent::model::problem::listed;
 use villein_agent::model::service::Instance;
@@ -23,6 +25,9 @@ Nothing was changed. Set snapshot_path or run_dir and restart the agent, or pass
 
 /// The code of the problem of a load balancer that does not serve its site.
 const SITE_HOST_FAILING: &str = "site-host-failing";
+
+/// The code of the problem that names the hosts which no longer count as standbys of a duty.
+const DUTY_NO_STANDBY: &str = "duty-no-standby";
 
 /// Whether a drain has to outlast a restart of the agent.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -150,6 +155,15 @@ fn harm_to_duties(
     let unfit: Vec<Text> = failing.flat_map(|fault| &fault.hosts).chain(going).cloned().collect();
     let unserved = drain::last_candidate(listed, duties, host, &unfit);
     reasons.extend(unserved.iter().filter(|duty| !vacated.contains(duty)).map(failing_standbys));
+
+    // With `may_fail`, a standby that fails the duty's check still waits, and would take over too.
+    for duty in duties.iter().filter(|duty| !unserved.contains(duty)) {
+        let lost = status.faults.iter().filter(|fault| fault.code == DUTY_NO_STANDBY && fault.name == *duty);
+        let unfit: Vec<Text> = lost.flat_map(|fault| &fault.hosts).chain(&unfit).cloned().collect();
+        reasons.extend(
+            drain::last_candidate(listed, slice::from_ref(duty), host, &unfit).iter().map(unhealthy_standbys),
+        );
+    }
     reasons
 }
 
@@ -201,6 +215,10 @@ fn last_host(duty: &Text) -> String {
 
 fn failing_standbys(duty: &Text) -> String {
     format!("a site check fails on each other host of the duty {}; see 'villein status'.", escape::line(duty))
+}
+
+fn unhealthy_standbys(duty: &Text) -> String {
+    format!("no other host passes the check of the duty {}; see 'villein status'.", escape::line(duty))
 }
 
 fn refusal(reasons: &[String], earlier: &[Text]) -> Failure {

@@ -1,7 +1,7 @@
 //! The checks of a duty, and reloads that change them.
 
 use crate::harness::gateways::{FIRST, Gateways, NEIGHBOUR, SECOND, V4};
-use crate::support::{Spawned, run, wait_until};
+use crate::support::{Spawned, first, run, wait_until};
 use serde_json::{Value, json};
 
 /// Appends a line to `HOST.checks`, and fails while `HOST.broken` has content.
@@ -49,6 +49,34 @@ fn preference_that_fails_everywhere_keeps_address() {
     site.expect_history(V4, "+1 -1 +2");
     set_broken(&site, FIRST, false);
     site.expect_history(V4, "+1 -1 +2 -2 +1");
+}
+
+#[test]
+fn drain_is_refused_while_the_standby_fails_a_preference() {
+    let duty = duty(json!({"check": CHECK, "may_fail": true}));
+    let Some(site) = Gateways::with_duty("unfit", &duty) else { return };
+
+    // The standby's failure counts once the hosts have seen that both can pass the check.
+    let is_reported = || {
+        set_broken(&site, SECOND, false);
+        wait_for_checks(&site, SECOND);
+        wait_for_checks(&site, SECOND);
+        set_broken(&site, SECOND, true);
+        wait_for_checks(&site, SECOND);
+        site.villein(FIRST, "status").stdout.contains("no standby")
+    };
+    wait_until("status reports the standby", is_reported, || site.villein(FIRST, "status").stdout);
+
+    let refused = site.villein(FIRST, "drain");
+    assert!(
+        refused.status == Some(1) && refused.stdout.contains("no other host passes the check"),
+        "{refused:?}"
+    );
+    site.expect_history(V4, "+1");
+
+    set_broken(&site, SECOND, false);
+    first("the drain is safe", || site.villein(FIRST, "drain"), |printed| printed.status == Some(0));
+    site.expect_history(V4, "+1 -1 +2");
 }
 
 #[test]
