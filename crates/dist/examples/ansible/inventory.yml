@@ -18,7 +18,7 @@ all:
 lb:
   hosts: {lb1: , lb2: }
   vars:
-    site_packages: [haproxy]
+    site_packages: [haproxy, curl]
     villein_reloadable:
       files:
         - path: /etc/haproxy/haproxy.cfg
@@ -26,16 +26,17 @@ lb:
           keep_last: true
           check: haproxy -c -f {}
           reload: systemctl try-reload-or-restart haproxy
-          loaded: http://127.0.0.1:7390/
-          probe_backends: true
       duties:
         - name: address
           addresses: [10.1.0.100]
-          check: http://127.0.0.1:80/haproxy-health
-          statuses: "200"
+          # The check of duties/address.json. HAProxy answers on its stats socket even if it is full.
+          check: >-
+            echo 'show stat -1 1 -1' | curl -s --unix-socket /var/lib/haproxy/stats telnet://localhost | grep -q ,FRONTEND,
+            || curl -sS --noproxy '*' -o /dev/null -w '%{http_code}' http://127.0.0.1/haproxy-health | grep -qx 200
           every: 1s
           timeout: 2s
           failures: 2
+          may_fail: true
 
 web:
   hosts: {web1: , web2: , web3: }

@@ -29,7 +29,12 @@ fn examples() -> Vec<(Value, String)> {
                 let beside = fs::read_to_string(path.with_file_name(name));
                 beside.or_else(|_| fs::read_to_string(Path::new(EXAMPLES).join(name))).expect("it is shipped")
             });
-            all.push((entry.clone(), template.unwrap_or_default()));
+            let mut entry = entry.clone();
+            // Some get the key that they need under `hardening.conf`, so that their files have a revision.
+            if path.with_file_name("").ends_with("services") {
+                entry["loaded"] = "cat DIR/lb.cfg".into();
+            }
+            all.push((entry, template.unwrap_or_default()));
         }
     }
     all
@@ -103,9 +108,6 @@ fn preview_and_apply(lb: &Host, entry: &Value, template: &str, own: &Value) -> b
     entry["path"] = "DIR/lb.cfg".into();
     entry["check"] = "test -f {}".into();
     entry["reload"] = "echo >>DIR/reloads".into();
-    if entry.get("loaded").is_some() {
-        entry["loaded"] = "cat DIR/lb.cfg".into();
-    }
     if !template.is_empty() {
         entry["template"] = "DIR/lb.j2".into();
         write(lb, "lb.j2", template);

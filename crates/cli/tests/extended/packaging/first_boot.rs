@@ -7,7 +7,7 @@ pub(super) const REPOSITORY_PORT: u16 = 8000;
 
 /// The hosts share this machine's `/usr`, so the packages of the other software need no files.
 const FILL_REPOSITORY: &str = r#"set -e; umask 022; mkdir -p /repository /tmp/package/DEBIAN; cd /repository
-for name in haproxy busybox prometheus; do
+for name in haproxy busybox curl prometheus; do
     printf 'Package: %s\nVersion: 1\nArchitecture: all\nMaintainer: none\nDescription: none\n' $name >/tmp/package/DEBIAN/control
     dpkg-deb --build /tmp/package $name.deb
     cat /tmp/package/DEBIAN/control >>Packages

@@ -25,12 +25,10 @@ pub(crate) fn front(number: u8) -> String {
 
 /// The configuration of an agent that runs HAProxy for the service `web`.
 pub(super) fn config(number: u8, dir: &TempDir) -> Value {
-    let stats = format!(
-        "    nbthread 1\n    stats socket {} level admin expose-fd listeners",
-        dir.path("stats").display()
-    );
+    let stats = format!("{} level admin expose-fd listeners", dir.path("stats").display());
     let template = TEMPLATE
-        .replace("    user haproxy\n    group haproxy", &stats)
+        .replace("    user haproxy\n    group haproxy", "    nbthread 1")
+        .replace("/var/lib/haproxy/stats mode 600 level user", &stats)
         .replace(":{{ port }}", &front(number));
     fs::write(dir.path("haproxy.j2"), template).expect("the directory is writable");
     json!({"files": [{

@@ -189,9 +189,8 @@ impl Offering<'_> {
         let example: String = EXAMPLE.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
         let mut example: Value =
             serde_json::from_str(&example.replace("10.0.0.100", ADDRESS)).expect("it is JSON");
-        // These hosts have no HAProxy. The tutorial's test covers its check.
+        // These hosts have no HAProxy. `full_load_balancers.rs` covers its check.
         example["duties"][0]["check"] = "true".into();
-        example["duties"][0]["statuses"] = "".into();
         let voters = format!("{{\"lease_voters\": {GUESTS:?}}}");
         for (file, text) in [("address.json", example.to_string()), ("voters.json", voters)] {
             std::fs::write(dir.path(file), text).expect("the directory can be written");

@@ -7,6 +7,7 @@ mod cron_jobs;
 mod duty_checks;
 mod duty_traffic;
 mod floating_address;
+mod full_load_balancers;
 mod hold_address;
 mod leases;
 mod lock;

@@ -12,8 +12,8 @@ fn outages_that_were_silent_are_reported() {
     assert_quiet();
 
     let expected = [
-        ("template web in line 16: Misspell on the standby", "reported [service-missing"),
-        ("process haproxy (child): SIGSTOP on all hosts", "reported [duty-no-leader"),
+        ("template web in line 17: Misspell on the standby", "reported [service-missing"),
+        ("process haproxy (child): SIGSTOP on all hosts", "reported [duty-leader-unhealthy"),
         ("file www/index.html: Delete on all hosts", "only the backstop [site-down"),
     ];
     let all = lab.cases();
@@ -33,8 +33,8 @@ fn villein_reload_stops_a_mistake_at_the_standby_and_lets_an_ordinary_edit_pass(
     assert_quiet();
 
     let expected = [
-        ("template web in line 16: Misspell", Ending::Refused),
-        ("template 443 in line 11: Change", Ending::TakenBack),
+        ("template web in line 17: Misspell", Ending::Refused),
+        ("template 443 in line 12: Change", Ending::TakenBack),
         ("program haproxy: PortInUse", Ending::TakenBack),
     ];
     let mut cases = lab.cases();

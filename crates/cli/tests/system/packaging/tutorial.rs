@@ -183,12 +183,15 @@ fn add_load_balancers(site: &Site, reader: &mut Reader) {
 
     let second = reader.host("lb2");
     reader.run("systemctl stop haproxy", 0);
-    wait_for_duty(site, reader, &[second]);
+    // With `may_fail`, the old leader still waits.
+    site.until(second, &has_address(site));
+    assert_eq!(wait_for_duty(site, reader, &["lb1", "lb2"]), second);
     site.on(&first, &format!("! {}", has_address(site)));
     wait_for_client(site, reader, 2, &WEB);
     expect_problem(site, reader, "warning", &first);
 
     reader.run("systemctl start haproxy", 0);
+    site.until("web2", "villein status");
     assert_eq!(wait_for_duty(site, reader, &["lb1", "lb2"]), second);
     site.until("web2", &format!("villein why address | grep 'moved from {first} to {second}: its check'"));
 }

@@ -46,8 +46,9 @@ pub(crate) const HAPROXY_RELOAD: &str =
     "cd DIR && haproxy -D -p haproxy.pid -f haproxy.cfg -sf $(cat haproxy.pid 2>/dev/null)";
 pub(crate) const NGINX_RELOAD: &str = "cd DIR && nginx -q -t -c $PWD/nginx.conf && { nginx -c $PWD/nginx.conf -s reload 2>/dev/null || nginx -c $PWD/nginx.conf; }";
 
-fn haproxy() -> String {
-    HAPROXY.replace("bind :80", "bind 127.0.0.1:8080")
+fn haproxy(dir: &TempDir) -> String {
+    let root = dir.root().display().to_string();
+    HAPROXY.replace("bind :80", "bind 127.0.0.1:8080").replace("/var/lib/haproxy", &root)
 }
 
 /// The files of the first agent, and a directory for them.
@@ -56,7 +57,7 @@ fn write_proxy_config(dir: &TempDir) -> String {
     let put = |file: &str, text: &str| {
         std::fs::write(dir.path(file), text.replace("DIR", &root)).expect("it can be written");
     };
-    put("haproxy.j2", &haproxy());
+    put("haproxy.j2", &haproxy(dir));
     put("nginx.j2", &NGINX_AROUND.join(&NGINX.replace("listen 80;", "listen 127.0.0.1:8081;")));
     put("hosts", "127.0.0.1 localhost\n");
     put("haproxy.sh", HAPROXY_RELOAD);
@@ -141,8 +142,8 @@ fn load_balancers_and_prometheus_follow_members_and_drains() {
     let line = 1 + HAPROXY.lines().position(|line| line.contains("host.addr")).expect("it names servers");
     let undefined = format!("haproxy.j2:{line}: 'host.adr' is not defined");
     for (text, told) in [
-        (haproxy().replace("host.addr", "host.adr"), undefined.as_str()),
-        (haproxy().replace(" server ", " sever "), "check: exit status 1"),
+        (haproxy(&dir).replace("host.addr", "host.adr"), undefined.as_str()),
+        (haproxy(&dir).replace(" server ", " sever "), "check: exit status 1"),
     ] {
         let before = dir.read("haproxy.cfg");
         std::fs::write(dir.path("haproxy.j2"), text).expect("it can be written");
@@ -150,7 +151,7 @@ fn load_balancers_and_prometheus_follow_members_and_drains() {
         lb.wait_for(told);
         assert_eq!(dir.read("haproxy.cfg"), before);
     }
-    std::fs::write(dir.path("haproxy.j2"), haproxy()).expect("it can be written");
+    std::fs::write(dir.path("haproxy.j2"), haproxy(&dir)).expect("it can be written");
     lb.signal("HUP");
     assert_eq!(net.client(&moved.agent, &["leave"]).status, Some(0));
     served(&["web2"]);

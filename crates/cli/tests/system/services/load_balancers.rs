@@ -51,6 +51,7 @@ impl Server {
 fn start_proxies(net: &Net, dir: &TempDir) -> (Agent, Spawned) {
     let with_api = |example: &str| example.replace("{'web': 80}", "{'web': 80, 'api': 81}");
     let haproxy = with_api(include_str!("../../../../dist/examples/services/haproxy.cfg.j2"));
+    let haproxy = haproxy.replace("/var/lib/haproxy", "DIR");
     let nginx = with_api(include_str!("../../../../dist/examples/services/nginx-services.conf.j2"));
     let nginx = nginx.replace(": 8", ": 9");
     let config = json!({"encrypt_key": KEY, "dns_addr": "127.0.0.1:53", "failure_after": "1m", "files": [

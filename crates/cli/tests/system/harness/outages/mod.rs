@@ -35,7 +35,7 @@ const HISTORY: [&str; 5] =
 /// What all sites of a test share.
 pub(crate) struct Lab {
     binary: String,
-    /// Whether that binary has `site_checks` and `loaded`.
+    /// Whether that binary has `site_checks`.
     is_current: bool,
     authority: Authority,
     /// Whether a case has taken on the wait for a notification, whose timers are long.

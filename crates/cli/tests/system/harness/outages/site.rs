@@ -38,11 +38,12 @@ pub(super) const PAGE_FILE: &str = "www/index.html";
 /// How long the client keeps trying. That covers a failover.
 const CLIENT_PATIENCE: Duration = Duration::from_secs(20);
 
-/// The certificate's path is relative to the host's directory, in which all its programs run.
+/// The paths are relative to the host's directory, in which all its programs run.
 const TEMPLATE: &str = "\
 global
     nbthread 1
     maxconn 100
+    stats socket unix@run/stats
 defaults
     mode http
     option redispatch 1
@@ -58,13 +59,6 @@ backend web
 {% for host in services.web %}
     server {{ host.name | word }} {{ host.addr | ipwrap }}:{{ host.port }} check
 {% endfor %}
-";
-
-/// The rest of the template, for a binary that has `loaded`.
-const REVISION: &str = "\
-frontend revision
-    bind 127.0.0.1:7390
-    http-request return status 200 content-type text/plain string {{ revision }}
 ";
 
 /// Like `systemctl try-reload-or-restart`, it succeeds if HAProxy does not run.
@@ -171,7 +165,7 @@ impl<'a> Site<'a> {
             (PAGE_FILE, NAME.to_owned()),
         ];
         if LOAD_BALANCERS.contains(&host) {
-            files.push((TEMPLATE_FILE, self.template()));
+            files.push((TEMPLATE_FILE, TEMPLATE.to_owned()));
             files.push((RELOAD_FILE, RELOAD.to_owned()));
             files.push(("etc/site.pem", certificate + &key));
         }
@@ -182,10 +176,6 @@ impl<'a> Site<'a> {
             fs::write(&path, text).expect("the directory is writable");
             fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("the file is ours");
         }
-    }
-
-    fn template(&self) -> String {
-        [TEMPLATE, if self.lab.is_current { REVISION } else { "" }].concat()
     }
 
     fn config(&self, host: &str) -> Value {
@@ -203,18 +193,15 @@ impl<'a> Site<'a> {
                 "path": path(GENERATED_FILE), "template": path(TEMPLATE_FILE), "keep_last": true,
                 "check": "haproxy -c -f {}", "reload": path(RELOAD_FILE),
             }]);
-            if self.lab.is_current {
-                config["files"][0]["loaded"] = "http://127.0.0.1:7390/".into();
-                config["files"][0]["probe_backends"] = true.into();
-            }
 
-            // The duty is the shipped one, with this site's address and TLS.
+            // The duty is the shipped one, with this site's address, stats socket and TLS.
             let example = include_str!("../../../../../dist/examples/duties/address.json");
             let json: String = example.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
-            let json =
-                json.replace("10.0.0.100", FLOATING).replace("http://127.0.0.1:80", "https://127.0.0.1:443");
+            let json = json
+                .replace("10.0.0.100", FLOATING)
+                .replace("/var/lib/haproxy/stats", &path("run/stats"))
+                .replace("http://127.0.0.1", "--insecure https://127.0.0.1");
             config["duties"] = serde_json::from_str::<Value>(&json).expect("it is JSON")["duties"].take();
-            config["duties"][0]["tls_skip_verify"] = true.into();
         }
         config
     }
@@ -281,8 +268,7 @@ impl<'a> Site<'a> {
     fn start_load_balancer(&mut self, host: &'static str) {
         let is_complete = || {
             let file = self.read(host, GENERATED_FILE);
-            let template = self.template();
-            let lines = template.lines().filter(|line| !line.contains('{')).map(str::to_owned);
+            let lines = TEMPLATE.lines().filter(|line| !line.contains('{')).map(str::to_owned);
             let servers = GUESTS.map(|guest| format!("    server {guest} {}:8080 check", address(guest)));
             let route = format!("    use_backend web if {{ hdr(host) -i {NAME} }}");
             lines.chain(servers).chain([route]).all(|line| file.lines().any(|written| written == line))

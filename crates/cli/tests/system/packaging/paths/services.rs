@@ -73,7 +73,8 @@ pub(super) fn balance(cluster: &Cluster) {
     cluster.install_service(LB, "squatter", "/bin/busybox httpd -f -p 81");
     site.until(LB, "curl 127.0.0.1:81");
     site.host(LB).put(TEMPLATE, &template.replace("in {'web': 80}.", "in {'web': 81}."));
-    cluster.type_on(LB, &guide.next("villein reload"), 1);
+    let printed = cluster.type_on(LB, &guide.next("villein reload"), 1);
+    assert!(printed.contains("rejected") && printed.contains("restored"), "{printed}");
     site.until(LB, &serves);
     cluster.configure(LB, TEMPLATE, &template);
     guide.finish();

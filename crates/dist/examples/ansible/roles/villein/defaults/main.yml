@@ -28,6 +28,7 @@ villein_encrypted_prefixes: []
 villein_kv_keys: []
 
 # Runs the agent unprivileged and sandboxed, with the package's hardening.conf. A change restarts the agent.
+# A generated file for HAProxy or nginx then needs the steps in the package's examples/hardened/haproxy-reload.path.
 villein_hardening: false
 # Further lines for its [Service] section, such as ReadWritePaths=/srv/www.
 villein_hardening_grants: []

@@ -21,7 +21,7 @@
     is_not_in_effect: "{{ not report.applied | default(false) or report.restored | default([]) | length > 0 }}"
     is_restored: "{{ is_not_in_effect | bool and villein_host_settings is changed }}"
   block:
-    # Otherwise the next restart would apply what was refused or taken back.
+    # The agent holds back only `files` and `duties`. The next restart would apply any other setting that was refused.
     - name: Restore the previous settings
       ansible.builtin.copy:
         content: "{{ villein_previous_settings.content | b64decode if 'content' in villein_previous_settings else '{}' }}"
