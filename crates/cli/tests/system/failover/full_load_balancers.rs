@@ -98,7 +98,7 @@ impl Site {
     }
 }
 
-fn assert_check_tells_full_from_broken(test: &str, proxy: &Proxy) {
+fn assert_check_fails_only_if_broken(test: &str, proxy: &Proxy) {
     let Some(site) = Site::new(test, proxy) else { return };
     let answers = || site.passes("curl -fs --noproxy '*' http://127.0.0.1/haproxy-health");
     wait_until("the load balancer answers", answers, String::new);
@@ -119,10 +119,10 @@ fn assert_check_tells_full_from_broken(test: &str, proxy: &Proxy) {
 
 #[test]
 fn haproxy_check_passes_while_full_and_fails_if_frozen_or_dead() {
-    assert_check_tells_full_from_broken("full-haproxy", &HAPROXY);
+    assert_check_fails_only_if_broken("full-haproxy", &HAPROXY);
 }
 
 #[test]
 fn nginx_check_passes_while_full_and_fails_if_frozen_or_dead() {
-    assert_check_tells_full_from_broken("full-nginx", &NGINX);
+    assert_check_fails_only_if_broken("full-nginx", &NGINX);
 }
