@@ -109,7 +109,7 @@ fn main() -> ExitCode {
 fn simulate(arguments: &[&str]) -> bool {
     eprintln!("Building the simulator. The first build takes several minutes.");
     // Only whole agents run that crate's code, and optimising it takes nearly half of the build.
-    let runs_agents = arguments.iter().any(|word| ["agents", "fleet"].contains(word));
+    let runs_agents = arguments.iter().any(|word| ["agents", "files", "fleet"].contains(word));
     let plain_agent = (!runs_agents).then_some("--config=profile.dev.package.villein-agent.opt-level=0");
     cargo::run_tool("sim", &[cargo::OPTIMISED].into_iter().chain(plain_agent).collect::<Vec<_>>(), arguments)
 }

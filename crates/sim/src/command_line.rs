@@ -5,18 +5,19 @@
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use villein_sim::agents::fleet;
+use villein_sim::agents::{files, fleet};
 use villein_sim::leases::faults::Fault as LeaseFault;
 use villein_sim::scenarios::settings::Zones;
 use villein_sim::scenarios::{self, ClusterArguments, Request, Scenario, Size};
 use villein_sim::seed::Seed;
 use villein_sim::{agents, leases, search, store, swarm};
 
-const CHECKS: [(&str, &str); 7] = [
+const CHECKS: [(&str, &str); 8] = [
     ("swarm", swarm::ABOUT),
     ("leases", leases::ABOUT),
     ("store", store::ABOUT),
     ("search", search::ABOUT),
+    ("files", files::ABOUT),
     ("agents", agents::ABOUT),
     ("fleet", fleet::ABOUT),
     ("digests", "check that ten fixed seeds still produce the recorded runs"),
@@ -34,6 +35,7 @@ pub(crate) enum Task {
     Leases(Seed, Worlds, Vec<LeaseFault>),
     Store(Seed, Worlds, Vec<String>),
     Search(search::Options),
+    Files(files::Options),
     Agents(Seed, Worlds, agents::Options),
     Fleet { seed: Seed, options: fleet::Options, is_traced: bool },
     Digests,
@@ -135,6 +137,7 @@ pub(crate) fn command(name: &'static str) -> Command {
     match name {
         "digests" => bare,
         "search" => search::Options::augment_args(bare),
+        "files" => files::Options::augment_args(bare),
         "swarm" => {
             let nodes = option("nodes", "N", "Number of nodes in each world, instead of 2 to 79 at random");
             swarm::Campaign::augment_args(seeded)
@@ -173,6 +176,7 @@ fn task(name: &'static str, options: &[&str]) -> Result<Task, String> {
     match name {
         "digests" => return Ok(Task::Digests),
         "search" => return Ok(Task::Search(read(&matches))),
+        "files" => return Ok(Task::Files(read(&matches))),
         _ => {}
     }
     let seed = Seed::new(matches.get_one::<String>("seed").expect("it has a default"));

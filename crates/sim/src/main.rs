@@ -6,7 +6,7 @@ use self::command_line::{Reports, Task};
 use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
-use villein_sim::agents::fleet;
+use villein_sim::agents::{files, fleet};
 use villein_sim::scenarios::settings;
 use villein_sim::{agents, fuzz, leases, pages, say, search, store, swarm};
 use xxhash_rust::xxh64::xxh64;
@@ -43,6 +43,7 @@ fn run(task: &Task, words: &[String]) -> Result<bool, String> {
         Task::Leases(seed, worlds, without) => leases::run_without(seed, worlds.seeds, without, worlds.trace),
         Task::Store(seed, worlds, without) => store::run(seed, worlds.seeds, without, worlds.trace)?,
         Task::Search(options) => search::run(options)?,
+        Task::Files(options) => files::run(options)?,
         Task::Agents(seed, worlds, options) => agents::run(seed, worlds.seeds, options, worlds.trace),
         Task::Fleet { seed, options, is_traced } => fleet::run(seed, options, *is_traced),
         Task::Digests => digests(),

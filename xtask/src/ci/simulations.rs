@@ -21,11 +21,13 @@ const RANDOM_WORLDS: [(&str, u32); 9] = [
     ("agents --bootstrap", 100),
 ];
 
-/// Ten seeds whose runs must not have changed, all schedules of two faults, the planted bugs, the saved plans, a rolling
-/// deployment, a fleet, a thousand nodes that join at once, and a large world with faults.
-const FIXED: [&str; 8] = [
+/// Ten seeds whose runs must not have changed, all schedules of two faults on leases and a sample of those on generated
+/// files, the planted bugs, the saved plans, a rolling deployment, a fleet, a thousand nodes that join at once, and a large
+/// world with faults.
+const FIXED: [&str; 9] = [
     "digests",
     "search",
+    "files --sample=200",
     "agents --planted",
     "agents --plan=crates/sim/tests/plans",
     "agents --rollout=200 --servers=20",
@@ -36,6 +38,9 @@ const FIXED: [&str; 8] = [
 
 /// At the five instants of the default run, three faults would take an hour.
 const DEEP_SEARCH: &str = "search --faults=3 --instants=3";
+
+/// Each of its schedules runs a whole agent, so the default run has only a sample.
+const FILES_SEARCH: &str = "files";
 
 const LARGE_FLEET: &str = "fleet --hosts=30,300";
 const LARGE_SWARM: &str = "swarm --nodes=2000 --seeds=1";
@@ -57,6 +62,7 @@ pub(super) fn run_full() -> bool {
         && simulate(&format!("{LARGE_SWARM} --seed={seed}"))
         && simulate(LARGE_FLEET)
         && simulate(DEEP_SEARCH)
+        && simulate(FILES_SEARCH)
 }
 
 /// The seed of the caller, or else the commit. Sources without their history have the default seed.

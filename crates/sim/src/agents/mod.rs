@@ -7,6 +7,7 @@
 mod bootstrap;
 pub(crate) mod elections;
 mod episodes;
+pub mod files;
 pub mod fleet;
 pub mod handwritten;
 pub mod incident;
