@@ -56,7 +56,7 @@ const DEFAULT_LANES: [Lane; 7] = [
 const ADDITIONS: [Lane; 9] = [
     Lane::new("optimised", 2_000, "the packages as they ship; they replace those of dist"),
     Lane::new("releases", 600, "the binary of the latest release"),
-    Lane::new("worlds", 2_400, "all random worlds, a larger fleet, and the search with three faults"),
+    Lane::new("worlds", 2_400, "all random worlds, a larger fleet, and the deeper searches"),
     Lane::new("budgets", 120, "the instruction budgets; needs valgrind, and includes optimised"),
     Lane::new("packages", 180, "the system tests of the packages and the image; includes optimised"),
     Lane::new("upgrade", 300, "the system tests of the area `upgrade`; includes releases"),
