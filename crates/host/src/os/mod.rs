@@ -7,6 +7,7 @@ pub mod clock;
 pub mod machine;
 pub mod memory;
 pub mod mount_table;
+pub(crate) mod namespaces;
 pub mod notify;
 pub(crate) mod pool;
 pub mod priority;
