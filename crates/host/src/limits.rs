@@ -394,3 +394,9 @@ pub(crate) const MOUNT_NAMESPACES: usize = 1024;
 
 /// Bytes of one namespace's mount table that it reads: about 5,000 mounts.
 pub(crate) const MOUNT_TABLE: u64 = 1 << 20;
+
+/// Time for which a write waits to learn whether its file is mounted. The search takes milliseconds.
+pub(crate) const MOUNT_SEARCH: Duration = Duration::from_secs(3);
+
+/// Time for which further writes use that result, so that many files cost one search. A container needs longer to start.
+pub(crate) const MOUNT_SEARCH_REUSE: Duration = Duration::from_millis(100);

@@ -215,7 +215,6 @@ remedies! {
     unoffered_service() = "nothing, if the service is not in use yet; otherwise compare the name in the template with 'villein services'";
     invalid_value(key) = "store a valid value, or delete the key; to see it, run 'sudo villein kv get {key}'";
     failing_copy(key) = "correct what the error names: the file's owner, its commands, or the value, whose size 'sudo villein kv get {key} | wc -c' shows; the agent retries automatically";
-    single_mount() = "mount the file's directory instead, or set \"in_place\": true for the file and run 'villein reload'; then recreate or restart the container";
     replaced_mount() = "run 'docker restart' for the container, and let no other program replace the file; or mount its directory instead";
     unseen_mounts() = "compare the files with the mounts in 'docker inspect', and mount their directories, or set \"in_place\": true";
     unreachable_backend(port) = "allow TCP port {port} from the load balancers in the firewall of each backend, and check with 'ss -lntp' there that the service listens on that address";

@@ -11,10 +11,10 @@ use villein_rpc::request::{Doctor, Drain};
 use villein_rpc::response::Finding;
 
 /// A load balancer that is its own only server.
-fn load_balancer(is_in_place: bool) -> Cluster {
+fn load_balancer() -> Cluster {
     let config = json!({
         "node_name": "n1", "snapshot_path": "/s", "services": [{"name": "web", "port": 80, "check": "check-web"}],
-        "files": [{"path": "/lb.cfg", "template": "/lb.j2", "reload": "reload-lb", "at_least": 0, "in_place": is_in_place}],
+        "files": [{"path": "/lb.cfg", "template": "/lb.j2", "reload": "reload-lb", "at_least": 0}],
     });
 
     let mut cluster = Cluster::default();
@@ -57,12 +57,12 @@ fn doctor(cluster: &mut Cluster) -> String {
 
 #[test]
 fn outdated_copy_is_critical_and_blocks_drains_until_the_container_restarts() {
-    let mut cluster = load_balancer(false);
+    let mut cluster = load_balancer();
     mount(&mut cluster, CopyState::Outdated);
     start_drain(&mut cluster);
     assert_has(&blockers(&mut cluster), "/lb.cfg is outdated in container lb");
     let problems_before = problems(&mut cluster, 0);
-    for words in ["bad lb.cfg", "outdated in container lb", "mount the file's directory", "in_place"] {
+    for words in ["bad lb.cfg", "outdated in container lb", "docker restart", "mount its directory"] {
         assert_has(&problems_before, words);
     }
 
@@ -70,12 +70,12 @@ fn outdated_copy_is_critical_and_blocks_drains_until_the_container_restarts() {
     assert_eq!(blockers(&mut cluster), "");
     cluster.pass(seconds(10));
     assert!(!problems(&mut cluster, 0).contains("container lb"));
-    assert_has(&doctor(&mut cluster), "mounted as a single file in container lb");
+    assert!(!doctor(&mut cluster).contains("container lb"));
 }
 
 #[test]
 fn copy_is_not_checked_while_the_reload_runs() {
-    let mut cluster = load_balancer(false);
+    let mut cluster = load_balancer();
     cluster.hosts[0].is_answered = false;
     mount(&mut cluster, CopyState::Outdated);
     start_drain(&mut cluster);
@@ -93,20 +93,10 @@ fn copy_is_not_checked_while_the_reload_runs() {
 #[test]
 fn incomplete_search_is_a_note_where_mounts_are_likely() {
     for (gap, is_noted) in [(MountGap::HiddenProcesses, false), (MountGap::TooMany, true)] {
-        let mut cluster = load_balancer(false);
+        let mut cluster = load_balancer();
         cluster.hosts[0].mounts.gap = Some(gap);
         cluster.pass(seconds(50));
         assert_eq!(doctor(&mut cluster).contains("may be outdated"), is_noted, "{gap:?} without Docker");
         assert!(!problems(&mut cluster, 0).contains("may be outdated"));
-    }
-}
-
-#[test]
-fn file_in_place_has_a_note_only_while_its_container_has_a_replaced_one() {
-    let mut cluster = load_balancer(true);
-    for (state, is_noted) in [(CopyState::Detached, true), (CopyState::Attached, false)] {
-        mount(&mut cluster, state);
-        cluster.pass(seconds(50));
-        assert_eq!(doctor(&mut cluster).contains("container lb"), is_noted, "{state:?}");
     }
 }

@@ -4,8 +4,8 @@
 //! contents, even after a crash. Mode, group and owner are preserved where the system allows. Concurrent changes by
 //! other programs are not lost: they are reported to the caller.
 //!
-//! Invariant: a file is written in place, where a crash could truncate it, only on request or if it cannot be replaced: its directory
-//! is not writable, it is a mount point, as in containers, or its ACL or label cannot be copied.
+//! Invariant: a file is written in place, where a crash could truncate it, only on request, as for a file that a container mounts, or if it
+//! cannot be replaced: its directory is not writable, it is a mount point, as in containers, or its ACL or label cannot be copied.
 
 use crate::fs::attributes;
 use crate::fs::files::{path_error, read_whole};

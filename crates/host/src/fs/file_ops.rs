@@ -5,7 +5,7 @@ use super::files::{
     check_distinct, exchange, open_regular, path_error, read_opened, read_whole, remove, save,
 };
 use super::path::Entry;
-use super::sidecar;
+use super::{sidecar, single_mounts};
 use crate::limits;
 use rustix::fs::OFlags;
 use std::fs::TryLockError;
@@ -29,6 +29,9 @@ pub fn work_on(path: &Path, op: FileOp<'_>) -> Result<Option<Vec<u8>>, String> {
             return read(limits::FILE);
         }
         FileOp::Keep(bytes) => save(path, bytes.0)?,
+        FileOp::Replace { old: Some(old), new, .. } if single_mounts::is_mounted(path) => {
+            return overwrite_with(path, old.0, new.0, false);
+        }
         FileOp::Replace { old, new, mode } => return exchange(path, old.map(|old| old.0), new.0, mode),
         FileOp::Remove => remove(path)?,
         FileOp::Take => {
@@ -43,12 +46,22 @@ pub fn work_on(path: &Path, op: FileOp<'_>) -> Result<Option<Vec<u8>>, String> {
 
 /// Like [`FileOp::Replace`], but through the file's present inode.
 pub(crate) fn overwrite(path: &Path, change: &Overwrite) -> Result<Option<Vec<u8>>, String> {
-    let target = if change.is_owned { Entry::named(path) } else { Entry::target(path) };
+    overwrite_with(path, &change.old.0, &change.new.0, change.is_owned)
+}
+
+/// A file that `is_owned` is never reached through a link.
+pub(super) fn overwrite_with(
+    path: &Path,
+    old: &[u8],
+    new: &[u8],
+    is_owned: bool,
+) -> Result<Option<Vec<u8>>, String> {
+    let target = if is_owned { Entry::named(path) } else { Entry::target(path) };
     let target = target.map_err(|error| path_error("open", path, &error))?;
 
-    match atomic_write::overwrite(&target, &change.new.0, Known::Holds(Some(&change.old.0))) {
+    match atomic_write::overwrite(&target, new, Known::Holds(Some(old))) {
         // A file with an owner must first be read again, which applies the ownership.
-        Err(Unsaved::Changed(Some(_))) if change.is_owned => {
+        Err(Unsaved::Changed(Some(_))) if is_owned => {
             Err(format!("write {}: another process has changed the file", path.display()))
         }
         Err(Unsaved::Changed(Some(now))) => Ok(Some(now)),

@@ -10,4 +10,5 @@ pub mod path;
 pub mod private_copies;
 pub mod recorder;
 mod sidecar;
+mod single_mounts;
 pub(crate) mod snapshot;

@@ -6,7 +6,7 @@
 use super::atomic_write::{Failure, Known, Unsaved, rename_draft};
 use super::files::{path_error, read_whole};
 use super::path::{Entry, existing};
-use super::{file_ops, sidecar};
+use super::{file_ops, sidecar, single_mounts};
 use crate::limits;
 use crate::os::accounts::{group_named, user_named};
 use rustix::fs::OFlags;
@@ -54,6 +54,13 @@ pub(crate) fn work_on(path: &Path, op: FileOp<'_>, ownership: &Ownership) -> Res
         FileOp::Replace { old, new, mode } => {
             let entry = Entry::named(path).map_err(refused)?;
             let file = existing(open(&entry)).map_err(refused)?;
+            if let (Some(file), Some(old)) = (&file, old)
+                && single_mounts::is_mounted(path)
+            {
+                apply(file).map_err(|failure| failure.message(path))?;
+                return file_ops::overwrite_with(path, old.0, new.0, true);
+            }
+
             match rename_draft(&entry, new.0, (file, mode), Known::Holds(old.map(|old| old.0)), &apply) {
                 // The next round begins with a read, which applies the ownership to the changed file.
                 Err(Unsaved::Changed(_)) => {

@@ -305,9 +305,7 @@ problems! {
         /// A generated file has waited 20 s for its disk, for its check or reload command, or for its program to load it.
         FileSlow = "file-slow": Warning, FILE, File, [hung_disk, slow_file_command, slow_program];
         /// A container [mounts a generated file singly](generated-files.md#files-in-containers), and still has its old contents.
-        FileCopyOutdated = "file-copy-outdated": Critical, FILE, File, [single_mount, replaced_mount], has_own_alert: true;
-        /// A container mounts a generated file singly, and has its present contents. Only `doctor` on that host says so.
-        FileMounted = "file-mounted": Info, FILE, File, [single_mount, replaced_mount], has_own_alert: true;
+        FileCopyOutdated = "file-copy-outdated": Critical, FILE, File, [replaced_mount], has_own_alert: true;
         /// The agent cannot see the mounts of all containers. Only `doctor` on that host says so.
         FileMountsUnseen = "file-mounts-unseen": Info, FILE, Part("generated files"), [unseen_mounts], has_own_alert: true;
         /// A host [cannot connect](generated-files.md#unreachable-backends) to healthy backends that its generated file lists. They stay in the file.

@@ -1,31 +1,22 @@
 //! The problems of generated files that a container has as a mount of its own.
 
-use crate::config::entry::file::FileRule;
 use crate::features::files::Report;
-use crate::io::mounts::{CopyState, MountGap, MountedCopy};
+use crate::io::mounts::{MountGap, MountedCopy};
 use crate::model::problem::{Code, Problem, listed};
-use crate::model::remedy::{self, Remedy};
+use crate::model::remedy;
 use villein_core::text::Text;
 
 pub(super) fn problems(files: Report<'_>) -> impl Iterator<Item = Problem> {
-    files.mounted().filter_map(|(path, rule, copies)| {
-        let holders = holders(copies, |state| state == CopyState::Outdated)?;
+    files.mounted().filter_map(|(path, _, copies)| {
+        let holders = holders(copies)?;
         let problem =
-            Problem::new(Code::FileCopyOutdated, &format!("outdated in {holders}"), remedy_for(rule));
+            Problem::new(Code::FileCopyOutdated, &format!("outdated in {holders}"), remedy::replaced_mount());
         Some(problem.because("it is mounted there as a single file, and was replaced since").of(path))
     })
 }
 
 /// What only `doctor` says. A host without a container engine has no reason to expect mounts that it cannot see.
 pub(crate) fn notes(files: Report<'_>, has_containers: bool) -> Vec<Problem> {
-    let current = files.mounted().filter_map(|(path, rule, copies)| {
-        let is_at_risk =
-            |state| state == CopyState::Detached || state == CopyState::Attached && !rule.is_in_place();
-        let what = format!("mounted as a single file in {}", holders(copies, is_at_risk)?);
-        let problem = Problem::new(Code::FileMounted, &what, remedy_for(rule));
-        Some(problem.because("the next change will not reach it without a restart").of(path))
-    });
-
     let why = match files.mount_gap() {
         Some(MountGap::HiddenProcesses) if has_containers => Some("the agent cannot see their processes"),
         Some(MountGap::TooMany) => Some("this host has too many processes or containers to search them all"),
@@ -35,16 +26,12 @@ pub(crate) fn notes(files: Report<'_>, has_containers: bool) -> Vec<Problem> {
         let what = "may be outdated in containers that mount them as single files";
         Problem::new(Code::FileMountsUnseen, what, remedy::unseen_mounts()).because(why)
     });
-    current.chain(unseen).collect()
+    unseen.into_iter().collect()
 }
 
-fn remedy_for(rule: &FileRule) -> Remedy {
-    if rule.is_in_place() { remedy::replaced_mount() } else { remedy::single_mount() }
-}
-
-/// Names those whose copy is in a wanted state; `None` if there are none.
-fn holders(copies: &[MountedCopy], is_wanted: impl Fn(CopyState) -> bool) -> Option<String> {
-    let copies = copies.iter().filter(|copy| is_wanted(copy.state));
+/// Names those whose copy is outdated; `None` if there are none.
+fn holders(copies: &[MountedCopy]) -> Option<String> {
+    let copies = copies.iter().filter(|copy| copy.is_outdated());
     let names: Vec<Text> = copies.map(|copy| copy.holder.as_str().into()).collect();
     (!names.is_empty()).then(|| listed(&names))
 }

@@ -46,9 +46,12 @@ fn pinned(name: &str, encoded: &[u8]) -> Vec<u8> {
 /// With another ID, a problem would be reported a second time during an upgrade.
 #[test]
 fn codes_are_known_and_keep_their_alert_ids() {
-    // This release never reports that note, and passes it on like the code of any other release.
-    for line in PROBLEMS.lines().filter(|line| !line.starts_with("registration-name-lost ")) {
+    for line in PROBLEMS.lines() {
         let (code, id) = line.split_once(' ').expect("it has two fields");
+        // This release never reports these notes, and passes them on like the codes of any other release.
+        if matches!(code, "registration-name-lost" | "file-mounted") {
+            continue;
+        }
         assert!(Code::parse(code).is_some(), "{code}");
         assert_eq!(format!("{:016x}", problem(code, false).alert_id(b"b").0), id, "{code}");
     }

@@ -21,18 +21,18 @@ http {
     server { listen 8080; location / { proxy_pass http://web; } }
 }";
 
-fn generate(host: &mut Host, is_in_place: bool) {
+fn generate(host: &mut Host) {
     let reload =
         format!("! docker inspect {0}-lb-1 >/dev/null 2>&1 || docker kill -s HUP {0}-lb-1", host.name);
     let file = json!({
-        "path": host.path("srv/shop/lb.conf"), "template": host.path("srv/shop/lb.j2"), "reload": reload, "in_place": is_in_place,
+        "path": host.path("srv/shop/lb.conf"), "template": host.path("srv/shop/lb.j2"), "reload": reload,
     });
     host.write("etc/lb.json", &json!({"files": [file]}).to_string());
     host.reload_agent();
 }
 
 #[test]
-fn rollout_loses_no_request_in_place_and_is_refused_otherwise() {
+fn rollout_loses_no_request_and_is_refused_once_the_copy_is_detached() {
     let Some((mut images, mut host)) = host(NUMBER).filter(|_| has_programs(&["nginx"])) else { return };
     let lb = json!({
         "image": nginx::image(&mut images), "command": ["-e", "stderr", "-c", "/nginx.conf"], "user": "65534", "environment": {},
@@ -42,7 +42,7 @@ fn rollout_loses_no_request_in_place_and_is_refused_otherwise() {
     host.write("srv/shop/lb.j2", TEMPLATE);
     host.set("V=1");
     host.exits(0, "docker compose up -d web");
-    generate(&mut host, true);
+    generate(&mut host);
     host.awaits(&format!("grep {} lb.conf", host.ip));
     host.exits(0, "docker compose up -d lb");
     let client = client(NUMBER, &host);
@@ -52,9 +52,8 @@ fn rollout_loses_no_request_in_place_and_is_refused_otherwise() {
     client.loses_nothing(&["2"]);
     host.exits(0, "villein status");
 
-    // Without the key, the container keeps the old server, so that must not be stopped.
-    generate(&mut host, false);
-    host.awaits(&format!("villein doctor | grep 'mounted as a single file in container {}-lb-1'", host.name));
+    // Another program replaces the file. The container keeps the old server, so that must not be stopped.
+    host.exits(0, "cp -p lb.conf lb.new && mv lb.new lb.conf");
     host.set("V=3");
     let printed = host.exits(1, "villein compose rollout -timeout=10s web 2>&1");
     assert!(printed.contains("lb.conf is outdated in container shop-lb-1"), "{printed}");
