@@ -400,3 +400,36 @@ pub(crate) const MOUNT_SEARCH: Duration = Duration::from_secs(3);
 
 /// Time for which further writes use that result, so that many files cost one search. A container needs longer to start.
 pub(crate) const MOUNT_SEARCH_REUSE: Duration = Duration::from_millis(100);
+
+/// Bytes of a process's command line, status or the like that the observer of HAProxy and nginx reads.
+pub(crate) const PROCESS_FILE: u64 = 256 << 10;
+
+/// Longest time until the observer notices that an old process has become HAProxy or nginx, through exec.
+pub(crate) const PROCESS_RECHECK: Duration = Duration::from_secs(30);
+
+/// Age up to which an nginx without a title is starting. One with `master_process off` never gets a title.
+pub(crate) const NGINX_START: Duration = Duration::from_secs(120);
+
+/// Bytes of an nginx executable in which its built-in paths are sought, and executables whose paths are remembered.
+pub(crate) const NGINX_EXECUTABLE: u64 = 32 << 20;
+pub(crate) const NGINX_EXECUTABLES: usize = 64;
+
+/// Paths and directory entries that one search through a program's configuration visits, and the bytes that it reads.
+pub(crate) const READER_PATHS: usize = 100_000;
+pub(crate) const READER_BYTES: u64 = 64 << 20;
+
+/// A pause between two looks that separates reloads. During one, the agent asks every 20 ms.
+pub(crate) const READER_PAUSE: Duration = Duration::from_secs(2);
+
+/// Time after which the observer forgets files that the agent no longer asks about.
+pub(crate) const READER_MEMORY: Duration = Duration::from_mins(10);
+
+/// Descriptors of an HAProxy among which its listeners are sought. It opens them before any connection.
+pub(crate) const LISTENER_DESCRIPTORS: usize = 256;
+
+/// Bytes of one table of sockets that are read: about 150,000 sockets.
+pub(crate) const LISTENER_TABLE: u64 = 16 << 20;
+
+/// Age up to which an HAProxy without listeners is searched for them at each look, and the interval afterwards.
+pub(crate) const LISTENER_START: Duration = Duration::from_secs(10);
+pub(crate) const LISTENER_RECHECK: Duration = Duration::from_secs(1);

@@ -115,9 +115,7 @@ impl Machine {
             Action::FindExposed(files) => self.writers.find_exposed(files),
             Action::Preflight(request) => self.answers.extend(self.writers.preflight(request)),
             Action::Review(request) => self.answers.extend(self.writers.review(request)),
-            Action::Observe { id, .. } => {
-                self.answers.extend(Some(Input::Observed { id, observation: Box::default() }));
-            }
+            Action::Observe { id, paths } => self.answers.extend(self.writers.observe(id, paths)),
             Action::FindMounts(paths) => self.answers.extend(self.writers.find_mounts(paths)),
             Action::OverwriteFile { id, path, change } => {
                 self.answers.extend(self.writers.overwrite(id, path, change));

@@ -17,12 +17,14 @@ use crate::limits;
 use crate::net::interface;
 use crate::net::sinks::{Feed, Sinks, Target};
 use crate::os::notify;
+use crate::os::readers::Observer;
 use crate::os::worker::{Ending, Worker, thread_named};
 use crate::preflight::lints;
 use std::collections::BTreeMap;
 use villein_agent::io::mounts::{FoundMounts, MountGap};
 use villein_agent::io::ownership::Ownership;
 use villein_agent::io::preflight::{PreflightRequest, ReviewRequest};
+use villein_agent::io::processes::{Gap, Observation};
 use villein_agent::io::secret_files::SecretFiles;
 use villein_agent::io::{Overwrite, SyncTarget, Tail};
 
@@ -57,6 +59,8 @@ pub struct Writers {
     shared: Option<Worker<FileJob>>,
     /// Thread that looks at files without changing them.
     inspections: Option<Worker<Inspection>>,
+    /// Thread that looks at processes. It waits for no other job, because the states of a reload last only 100 ms.
+    observations: Option<Worker<(u64, Vec<Vec<u8>>)>>,
     sinks: Sinks,
     feeds: BTreeMap<Sink, Feed>,
     pub(crate) errors: Option<Console>,
@@ -151,6 +155,7 @@ impl Writers {
             reads: None,
             shared: None,
             inspections: None,
+            observations: None,
             sinks,
             feeds: BTreeMap::new(),
             errors: None,
@@ -218,6 +223,26 @@ impl Writers {
     pub(crate) fn review(&mut self, request: &ReviewRequest) -> Option<Input<'static>> {
         let is_queued = self.inspect(Inspection::Review(request.clone(), self.flags.clone()));
         (!is_queued).then(|| Input::Reviewed(Box::default()))
+    }
+
+    /// Looks at the programs that read these files. Returns the answer at once if there is no room for the job.
+    pub(crate) fn observe(&mut self, id: u64, paths: &[Vec<u8>]) -> Option<Input<'static>> {
+        let inbox = self.inbox.clone();
+        let start = || {
+            Worker::<(u64, Vec<Vec<u8>>)>::start(thread_named("readers"), limits::FILE_JOBS, move |jobs| {
+                let mut observer = Observer::default();
+                while let Some((id, paths)) = jobs.next() {
+                    let observation = observer.observe(&paths).into();
+                    let _ = inbox.queue_blocking(Input::Observed { id, observation });
+                }
+            })
+        };
+        let worker = started(&mut self.observations, start);
+        if worker.is_ok_and(|worker| worker.submit((id, paths.to_vec())).is_ok()) {
+            return None;
+        }
+        let observation = Observation { gap: Some(Gap::Unanswered), ..Observation::default() }.into();
+        Some(Input::Observed { id, observation })
     }
 
     /// Tests whether these files could be written.
@@ -517,8 +542,18 @@ mod tests {
         assert_eq!(inbox.take(), None);
     }
 
+    #[test]
+    fn observation_without_room_is_unanswered() {
+        let (mut outlets, _inbox) = outlets(None, Sinks::default());
+        outlets.observations = Some(full());
+        let Some(Input::Observed { id: 7, observation }) = outlets.observe(7, &[]) else {
+            panic!("no answer")
+        };
+        assert_eq!(observation.gap, Some(Gap::Unanswered));
+    }
+
     /// A worker that accepts no job.
-    fn full() -> Worker<FileJob> {
+    fn full<J: Send + 'static>() -> Worker<J> {
         Worker::start(thread_named("test"), 0, drop).expect("a thread")
     }
 

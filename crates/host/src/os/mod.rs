@@ -12,6 +12,7 @@ pub mod notify;
 pub(crate) mod pool;
 pub mod priority;
 pub mod process;
+pub mod readers;
 pub(crate) mod worker;
 mod zone;
 

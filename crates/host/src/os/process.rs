@@ -90,7 +90,7 @@ pub fn all() -> impl Iterator<Item = Stat> {
 impl Stat {
     /// Reads `PID (NAME) STATE PARENT GROUP ...`. The name may contain any character. A process whose first thread has
     /// ended lives on while it has others.
-    fn parse(text: &str) -> Option<Stat> {
+    pub(super) fn parse(text: &str) -> Option<Stat> {
         let pid = text.split(' ').next()?.parse().ok()?;
         let mut words = text.rsplit(')').next()?.split_ascii_whitespace();
         let is_first_gone = matches!(words.next()?, "Z" | "X");

@@ -1,0 +1,3 @@
+//! Tests that need root and other programs: `cargo xtask test --system`.
+
+mod services;
