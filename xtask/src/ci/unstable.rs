@@ -10,15 +10,17 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// The modules that depend on the behaviour of Docker, Podman, nginx, HAProxy or systemd.
-const TESTS: [&str; 8] = [
+const TESTS: [&str; 10] = [
     "docker::compose",
     "docker::loaded_file",
     "docker::podman",
     "packaging::systemd",
     "services::dns_srv",
     "services::guide_examples",
+    "services::handover",
     "services::load_balancers",
     "services::loaded_files",
+    "services::readers",
 ];
 
 fn listing() -> PathBuf {

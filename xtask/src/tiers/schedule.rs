@@ -29,6 +29,7 @@ const QUIET: &[&str] = &[
     "consul::traefik::watching_traefik_follows_health_drain_and_restart",
     // These do much work within one of the agent's own timeouts.
     "runtimes::conformance",
+    "services::handover::stopped_program_gets_its_file_delays_no_drain_and_is_reported",
     "consul::opentofu",
     "network::signed_exec::only_requests_signed_with_a_listed_key_run",
     "network::exec",

@@ -6,6 +6,7 @@ mod dns;
 mod dns_srv;
 mod generated_files;
 mod guide_examples;
+mod handover;
 mod http_api;
 mod instances;
 mod links;
