@@ -407,7 +407,22 @@ pub(crate) const VERIFY_PAUSE: Duration = Duration::from_millis(500);
 /// A change is bad if a check fails so often in a row, and for so long. A reload of a program on a busy machine takes less.
 pub(crate) const VERIFY_FAILURES: (u32, Duration) = (3, Duration::from_secs(4));
 
-/// The most to which a check's own `failures` and `every` extend that time.
+/// Runs of a check before a change. In round robin, they reach each of as many backends.
+pub(crate) const BASELINE_RUNS: u32 = 8;
+
+/// Time after which no further such run begins, because the change waits for them.
+pub(crate) const BASELINE_TIME: Duration = Duration::from_secs(1);
+
+/// Separate series of failures after which a check counts as intermittent. A restart or a busy moment causes fewer.
+pub(crate) const VERIFY_BURSTS: u32 = 4;
+
+/// Successes in a row that end the watch of a check that has failed after a change.
+pub(crate) const VERIFY_RECOVERY: u32 = 6;
+
+/// Time beyond its tolerance for which a check is watched while it neither recovers nor clearly fails.
+pub(crate) const VERIFY_EXTENSION: Duration = Duration::from_secs(15);
+
+/// The most to which a check's own `failures` and `every` extend the time of [`VERIFY_FAILURES`].
 pub(crate) const VERIFY_TOLERANCE: Duration = Duration::from_mins(1);
 
 /// Time between two reports of what a reload waits for. They also show its client that the agent still works.

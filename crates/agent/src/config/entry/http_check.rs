@@ -123,6 +123,12 @@ impl fmt::Debug for HttpCheck {
     }
 }
 
+/// Whether a response has the status 429.
+pub(crate) fn is_too_many_requests(response: &[u8]) -> bool {
+    let line = response.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    status(line.trim_ascii()) == Some(429)
+}
+
 /// Host and port as the URL has them, or those of the instance if it names no host.
 pub(crate) fn authority(url: &Url, own: IpAddr) -> String {
     match (url.authority.is_empty() || url.authority.starts_with(':'), &*url.host) {

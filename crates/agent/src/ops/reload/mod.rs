@@ -12,6 +12,7 @@ mod duties;
 mod exposure;
 mod files;
 mod findings;
+mod judgement;
 mod needed_keys;
 mod preview;
 mod probes;

@@ -1,32 +1,31 @@
-//! Runs the checks that tell whether this host serves: once before a change, and for some seconds after it.
+//! Runs the checks that tell whether this host serves: several times before a change, and for some seconds after it.
 //!
-//! Invariant: a check counts against a change only if its entry is unchanged, it has passed just before, and it now keeps failing.
+//! It chooses the checks and schedules their runs, and `judgement` decides what the results mean.
+//! Invariants: a check counts against a change only if its entry is unchanged. A check that is left out is named, with the reason.
 
+use super::judgement::{Baseline, Decision, Outcome, Window};
 use crate::config::Dynamic;
-use crate::config::entry::check::CheckRule;
+use crate::config::entry::check::{CheckRule, Method};
+use crate::config::entry::duty::DutyRule;
+use crate::config::entry::http_check;
+use crate::config::entry::site_check::SiteCheck;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use crate::features::duties::{LeaseState, check_environment};
 use crate::features::health::Trial;
 use crate::io::{ChildId, ChildStatus};
-use crate::limits::{PREVIEW_CHECKS, VERIFY_FAILURES, VERIFY_PAUSE, VERIFY_TOLERANCE, VERIFY_WINDOW};
+use crate::limits::{PREVIEW_CHECKS, VERIFY_PAUSE};
 use crate::records::View;
+use std::net::IpAddr;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+
+const REDEFINED: &str = "this reload adds or changes its entry";
 
 #[derive(Debug)]
 pub(super) struct Probes {
     all: Vec<Probe>,
-    phase: Phase,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    Before,
-    /// A load balancer needs some seconds to find its backends down, so only a run that begins after this time ends a check.
-    After {
-        window_ends: Instant,
-    },
+    is_cancelled: bool,
 }
 
 #[derive(Debug)]
@@ -36,9 +35,10 @@ struct Probe {
     rule: CheckRule,
     /// Its commands get the variables of this duty.
     duty: Option<Text>,
+    baseline: Baseline,
+    /// `None` before the change, and for a check that is not watched after it.
+    window: Option<Window>,
     progress: Progress,
-    /// The beginning and the number of its failures since the last success.
-    failures: Option<(Instant, u32)>,
 }
 
 #[derive(Debug)]
@@ -47,58 +47,83 @@ enum Progress {
     Running { trial: Box<Trial>, since: Instant },
     Passed,
     Failed(String),
+    Skipped(String),
 }
 
 impl Probes {
-    /// Begins to run each check once that both settings have.
+    /// Begins the runs before the change.
     pub(super) fn before(proposed: &Dynamic, view: View<'_>, cx: &Cx<'_>) -> Probes {
         let current = &cx.settings.dynamic;
-        let mut all = Vec::new();
-        let mut add = |name: String, rule: CheckRule, duty: Option<&Text>| {
-            if rule.method.runs() {
-                let progress = Progress::Due(cx.clock.now);
-                all.push(Probe { name, rule, duty: duty.cloned(), progress, failures: None });
-            }
+        let mut probes = Probes { all: Vec::new(), is_cancelled: false };
+        let start = |is_unchanged| {
+            if is_unchanged { Progress::Due(cx.clock.now) } else { Progress::Skipped(REDEFINED.to_owned()) }
         };
 
-        for duty in proposed.duties.iter().filter(|duty| current.duties.contains(duty)) {
-            let name = &duty.name;
-            if let Some(check) = &duty.check {
-                add(format!("the check of the duty {name}"), check.clone(), Some(name));
-            }
+        // A duty that changes may move, so its addresses say nothing about this host.
+        let mut led = Vec::new();
+        for duty in &proposed.duties {
+            let (name, is_unchanged) = (&duty.name, current.duties.contains(duty));
             let leads = matches!(view.features.duties.report().leases().get(name), Some(LeaseState::Held(_)));
+            if let Some(check) = &duty.check {
+                probes.add(format!("the check of the duty {name}"), check, Some(name), start(is_unchanged));
+            }
             if let Some(check) = duty.leader_check.as_ref().filter(|_| leads) {
-                add(format!("the leader_check of the duty {name}"), check.clone(), Some(name));
+                probes.add(
+                    format!("the leader_check of the duty {name}"),
+                    check,
+                    Some(name),
+                    start(is_unchanged),
+                );
+            }
+            if leads && is_unchanged {
+                led.push(duty);
             }
         }
 
-        // The site's own address leads to the leader, which a change on a standby does not affect.
-        for site in proposed.site_checks.iter().filter(|site| current.site_checks.contains(site)) {
-            let mut rule = site.rule.clone();
-            if let Some(url) = rule.method.url_mut() {
-                url.host = cx.settings.node.addr.ip().to_string();
-                add(format!("the site check {} at this host's address", site.rule.name), rule, None);
+        for site in &proposed.site_checks {
+            let name = format!("the site check {}", site.rule.name);
+            let mut local = site.rule.clone();
+            let Some(url) = local.method.url_mut() else { continue };
+            let real_host = std::mem::replace(&mut url.host, cx.settings.node.addr.ip().to_string());
+            if !current.site_checks.contains(site) {
+                probes.add(name, &site.rule, None, start(false));
+                continue;
+            }
+
+            // The site's real address leads to the leader, which a change on a standby does not affect.
+            probes.add(format!("{name} at this host's address"), &local, None, start(true));
+            if local != site.rule && led.iter().any(|duty| may_serve(duty, site, &real_host)) {
+                probes.add(name, &site.rule, None, start(true));
             }
         }
-        Probes { all, phase: Phase::Before }
+        probes
     }
 
-    /// Begins to watch those that have passed before the change.
-    pub(super) fn watch(&mut self, now: Instant) {
-        if self.phase == Phase::Before {
-            self.all.retain(|probe| matches!(probe.progress, Progress::Passed));
+    fn add(&mut self, name: String, rule: &CheckRule, duty: Option<&Text>, progress: Progress) {
+        if rule.method.runs() {
+            let (rule, duty) = (rule.clone(), duty.cloned());
+            self.all.push(Probe { name, rule, duty, baseline: Baseline::default(), window: None, progress });
         }
-        self.phase = Phase::After { window_ends: now + VERIFY_WINDOW };
+    }
+
+    /// Begins to watch those that have passed before the change. After a rollback, it watches the same ones again.
+    pub(super) fn watch(&mut self, now: Instant) {
         for probe in &mut self.all {
-            probe.progress = Progress::Due(now);
-            probe.failures = None;
+            if probe.window.is_some() || matches!(probe.progress, Progress::Passed) {
+                probe.window = Some(probe.baseline.window(&probe.rule, now));
+                probe.progress = Progress::Due(now);
+            }
         }
     }
 
     /// Starts the runs that are due. Returns whether the result is known, and no run is left.
     pub(super) fn advance(&mut self, cx: &mut Cx<'_>) -> bool {
         for probe in &mut self.all {
-            probe.collect(self.phase, cx, Trial::on_tick);
+            if let Progress::Running { trial, .. } = &mut probe.progress
+                && let Some(result) = trial.on_tick(cx)
+            {
+                probe.on_run(result.map_or_else(Outcome::Failed, |()| Outcome::Passed), cx.clock.now);
+            }
         }
 
         while let Some((due, at)) = self.next()
@@ -114,18 +139,25 @@ impl Probes {
 
     pub(super) fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
         for probe in &mut self.all {
-            probe.collect(self.phase, cx, |trial, cx| trial.on_child(id, status, output, cx));
+            let Progress::Running { trial, .. } = &mut probe.progress else { continue };
+            let outcome = match trial.on_child(id, status, output, cx) {
+                None => continue,
+                Some(Ok(())) => Outcome::Passed,
+                Some(Err(_)) if is_throttled(&probe.rule, output) => Outcome::Throttled,
+                Some(Err(why)) => Outcome::Failed(why),
+            };
+            probe.on_run(outcome, cx.clock.now);
         }
     }
 
     /// Ends its runs, and starts no further one.
     pub(super) fn cancel(&mut self, now: Instant) {
+        self.is_cancelled = true;
         for probe in &mut self.all {
             if let Progress::Running { trial, .. } = &mut probe.progress {
                 trial.cancel(now);
             }
         }
-        self.all.retain(|probe| !matches!(probe.progress, Progress::Due(_)));
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -143,7 +175,15 @@ impl Probes {
     pub(super) fn failed(&self) -> impl Iterator<Item = (&str, &str)> {
         self.all.iter().filter_map(|probe| match &probe.progress {
             Progress::Failed(why) => Some((&*probe.name, &**why)),
-            Progress::Due(_) | Progress::Running { .. } | Progress::Passed => None,
+            _ => None,
+        })
+    }
+
+    /// The name of each that says nothing about the change, with the reason.
+    pub(super) fn skipped(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.all.iter().filter_map(|probe| match &probe.progress {
+            Progress::Skipped(why) => Some((&*probe.name, &**why)),
+            _ => None,
         })
     }
 
@@ -154,58 +194,52 @@ impl Probes {
     fn running(&self) -> impl Iterator<Item = &Trial> {
         self.all.iter().filter_map(|probe| match &probe.progress {
             Progress::Running { trial, .. } => Some(&**trial),
-            Progress::Due(_) | Progress::Passed | Progress::Failed(_) => None,
+            _ => None,
         })
     }
 
-    /// The time and the place of the next run, if there is room for it. One failure decides, and clients may be failing too.
+    /// The time and the place of the next run, if there is room for it. One failed check decides, and clients may be failing too.
     fn next(&self) -> Option<(Instant, usize)> {
-        let is_decided = self.phase != Phase::Before && self.failed().next().is_some();
-        if is_decided || self.running().count() >= PREVIEW_CHECKS {
+        if self.is_cancelled || self.failed().next().is_some() || self.running().count() >= PREVIEW_CHECKS {
             return None;
         }
 
         let due = self.all.iter().enumerate().filter_map(|(at, probe)| match probe.progress {
             Progress::Due(due) => Some((due, at)),
-            Progress::Running { .. } | Progress::Passed | Progress::Failed(_) => None,
+            _ => None,
         });
         due.min()
     }
 }
 
 impl Probe {
-    /// Offers an event to its run, and counts the result if that ends it.
-    fn collect(
-        &mut self,
-        phase: Phase,
-        cx: &mut Cx<'_>,
-        result_of: impl FnOnce(&mut Trial, &mut Cx<'_>) -> Option<Result<(), String>>,
-    ) {
-        let Progress::Running { trial, since } = &mut self.progress else { return };
-        let Some(result) = result_of(trial, cx) else { return };
-        let (began, now) = (*since, cx.clock.now);
+    fn on_run(&mut self, outcome: Outcome, now: Instant) {
+        let Progress::Running { since, .. } = self.progress else { unreachable!("only a run has a result") };
 
-        self.progress = match (phase, result) {
-            (Phase::After { window_ends }, Ok(())) if began < window_ends => {
-                self.failures = None;
-                Progress::Due(now + VERIFY_PAUSE)
-            }
-            (_, Ok(())) => Progress::Passed,
-            (Phase::Before, Err(why)) => Progress::Failed(why),
-            (Phase::After { .. }, Err(why)) => {
-                let (first, count) = self.failures.get_or_insert((began, 0));
-                *count += 1;
-
-                // A program that restarts is away for a moment, and the check's own settings may allow it longer.
-                let (least_count, least_time) = VERIFY_FAILURES;
-                let tolerated =
-                    least_time.max(self.rule.every * self.rule.failures.saturating_sub(least_count));
-                if *count >= least_count && now.since(*first) >= tolerated.min(VERIFY_TOLERANCE) {
-                    Progress::Failed(why)
-                } else {
-                    Progress::Due(now + VERIFY_PAUSE)
-                }
-            }
+        // The change waits for the runs before it, so those have no pause.
+        let (decision, next) = match &mut self.window {
+            None => (self.baseline.on_run(outcome, since, now), now),
+            Some(window) => (window.on_run(outcome, since, now), now + VERIFY_PAUSE),
+        };
+        self.progress = match decision {
+            Decision::RunAgain => Progress::Due(next),
+            Decision::Passed => Progress::Passed,
+            Decision::Failed(why) => Progress::Failed(why),
+            Decision::Unknown(why) => Progress::Skipped(why),
         };
     }
+}
+
+/// Whether requests to the `host` of a site's URL may reach the leader of this duty. A name may stand for any floating address.
+fn may_serve(duty: &DutyRule, site: &SiteCheck, host: &str) -> bool {
+    let mut addresses = duty.group.addresses.iter().map(|address| address.prefix.ip);
+    match (&site.duty, host.parse::<IpAddr>()) {
+        (Some(name), _) => *name == duty.name,
+        (None, Ok(ip)) => addresses.any(|address| address == ip),
+        (None, Err(_)) => addresses.next().is_some(),
+    }
+}
+
+fn is_throttled(rule: &CheckRule, response: &[u8]) -> bool {
+    matches!(rule.method, Method::Http(..)) && http_check::is_too_many_requests(response)
 }

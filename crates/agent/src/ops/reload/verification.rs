@@ -222,6 +222,9 @@ impl Verification {
 
     fn on_checked(&mut self, findings: &mut Findings, cx: &mut Cx<'_>) -> Option<Step> {
         let probes = self.probes.as_ref()?;
+        for (name, why) in probes.skipped() {
+            findings.warn(format!("{name} was skipped: {why}"));
+        }
         let failed: Vec<String> = probes
             .failed()
             .map(|(name, why)| format!("{name} passed before the change, and now fails: {why}"))
