@@ -422,6 +422,10 @@ pub(crate) const VERIFY_RECOVERY: u32 = 6;
 /// Time beyond its tolerance for which a check is watched while it neither recovers nor clearly fails.
 pub(crate) const VERIFY_EXTENSION: Duration = Duration::from_secs(15);
 
+/// Time for which the settings of SIGHUP wait for the verdict on `files` and `duties`, so that they usually take effect together.
+/// They may revoke a token, so it is short.
+pub(crate) const SIGNAL_GRACE: Duration = Duration::from_secs(1);
+
 /// The most to which a check's own `failures` and `every` extend the time of [`VERIFY_FAILURES`].
 pub(crate) const VERIFY_TOLERANCE: Duration = Duration::from_mins(1);
 

@@ -67,7 +67,9 @@ impl Agent {
                 Effect::ApplyConfig(preflight, templates) => self.apply_previewed(*preflight, templates, out),
                 Effect::RestoreFiles(restoration) => self.restore_files(*restoration, out),
                 Effect::RejectConfig => self.on_setback(Setback::Rejected),
-                Effect::RefuseConfig => self.on_setback(Setback::Refused),
+                Effect::RefuseConfig(verdict) => self.on_config_refused(&verdict, out),
+                Effect::ApplySignal(step) => self.apply_signal(*step, out),
+                Effect::ResumeReload => self.resume_preview(out),
                 Effect::PinTemplates => self.send(files::Input::PinTemplates, out),
                 Effect::RefreshFiles => self.send(files::Input::Refresh, out),
                 Effect::ReadManifest => self.send(files::Input::ReadManifest, out),
@@ -190,7 +192,10 @@ impl Agent {
 
     fn transition(&mut self, transition: Transition, out: &mut Outbox) {
         match transition {
-            Transition::Running => with_cx!(self, out, |cx| self.features.start(cx)),
+            Transition::Running => {
+                with_cx!(self, out, |cx| self.features.start(cx));
+                self.pin_held_templates(out);
+            }
             Transition::Reload => {
                 if let Some(notifier) = &mut self.notifier {
                     notifier.begin_reload(out);

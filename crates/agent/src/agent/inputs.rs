@@ -74,6 +74,7 @@ impl Agent {
             Input::ReplicaExited(why) => self.send(store::Input::ReplicaExited(&why), out),
             Input::StoreLogFound => self.send(store::Input::LogFound, out),
             Input::DirectoryListed(names) => self.send(store::Input::Listed(&names), out),
+            Input::RefusalFound(found) => self.on_refusal_found(&found, out),
             Input::Observed { .. } => {}
             Input::Mounts(found) => self.send(files::Input::Mounts(*found), out),
             Input::Inspected(files) => self.on_inspected(*files, out),

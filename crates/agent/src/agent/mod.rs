@@ -162,6 +162,7 @@ mod last_step;
 mod node;
 mod notes;
 pub(crate) mod observer;
+mod refusals;
 mod reload;
 mod requests;
 mod routing;

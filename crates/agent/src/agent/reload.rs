@@ -1,6 +1,7 @@
 //! Reads the configuration again: to apply it, or to check it before the agent restarts itself.
 
 use super::Agent;
+use crate::config::lists::{FileSet, Lists};
 use crate::cx::effect::{Effect, ReplyTo, Restoration, Transition};
 use crate::cx::request::{RequestId, Response};
 use crate::features::cluster::{self, EnrollmentChange};
@@ -10,6 +11,7 @@ use crate::io::{ConfigFile, Outbox};
 use crate::ops::reload::{Answer, review};
 use crate::records;
 use crate::records::config::Setback;
+use crate::records::refused::running_files;
 use crate::render::given_templates::GivenTemplates;
 use crate::text::escape;
 use villein_core::note::Level;
@@ -23,8 +25,7 @@ impl Agent {
 
     pub(super) fn on_config_read(&mut self, result: Result<&[ConfigFile], &str>, out: &mut Outbox) {
         let Some((client, change)) = self.config_reads.pop_front().flatten() else {
-            self.reload(result, out);
-            return self.send(cluster::Input::ConfigRead, out);
+            return self.on_signal_read(result, out);
         };
         match result
             .map_err(str::to_owned)
@@ -39,8 +40,42 @@ impl Agent {
         }
     }
 
+    /// Has the lists of valid files judged first. Serf and a program with an embedded agent apply whatever they have read.
+    fn on_signal_read(&mut self, result: Result<&[ConfigFile], &str>, out: &mut Outbox) {
+        if self.reloader.sources().is_binary
+            && !self.settings.is_serf
+            && let Ok(files) = result
+            && let Ok(plan) =
+                self.reloader.clone().plan(files, &self.settings, &self.node.local_member().tags)
+        {
+            let replaces_another = with_cx!(self, out, |cx| self.ops.reloads.on_signal(
+                files,
+                plan,
+                &self.reloader,
+                view!(self),
+                cx
+            ));
+            if !replaces_another {
+                return;
+            }
+            // This signal's first step ends only one reload.
+            if let Some(notifier) = &mut self.notifier {
+                notifier.end_reload();
+            }
+        } else {
+            self.reload(result, &Lists::default(), out);
+        }
+        self.send(cluster::Input::ConfigRead, out);
+    }
+
     pub(super) fn begin_preview(&mut self, client: RequestId, flags: Reload, out: &mut Outbox) {
         with_cx!(self, out, |cx| self.ops.reloads.begin(client, flags, &self.reloader, view!(self), cx));
+    }
+
+    pub(super) fn resume_preview(&mut self, out: &mut Outbox) {
+        if let Some((client, flags)) = self.ops.reloads.take_waiting() {
+            self.begin_preview(client, flags, out);
+        }
     }
 
     pub(super) fn on_preflight(&mut self, result: Result<Preflight, String>, out: &mut Outbox) {
@@ -73,16 +108,26 @@ impl Agent {
         if let Some(notifier) = &mut self.notifier {
             notifier.begin_reload(out);
         }
-        self.reload(Ok(&preflight.files), out);
+        self.reload(Ok(&preflight.files), &Lists::default(), out);
         self.send(files::Input::Templates(templates), out);
         if !preflight.log_lines.is_empty() {
             with_cx!(self, out, |cx| self.ops.doctor.settings.take(preflight.log_lines, cx));
         }
     }
 
-    /// Takes back what the last reload has changed about generated files. The next one reads everything again.
+    /// Takes back what the last reload has changed about generated files. A start or a signal leaves it so.
     pub(super) fn restore_files(&mut self, restoration: Restoration, out: &mut Outbox) {
         let Restoration { rules, templates, paths } = restoration;
+
+        // Operations on files are performed in order, so the record is on disk before any restored file.
+        let mut given = templates.clone();
+        let restored = rules.iter().map(|rule| (rule, given.take(&rule.plan.path).map(|one| one.template)));
+        let restored = FileSet::new(restored);
+        with_cx!(self, out, |cx| {
+            let failed = running_files(view!(self), cx);
+            self.ops.local.refused.take_back_files(&failed, restored, paths.clone(), cx);
+        });
+
         self.settings.dynamic.files = rules;
         self.send(files::Input::Reload, out);
         self.send(files::Input::Templates(templates), out);
@@ -91,11 +136,11 @@ impl Agent {
         self.ops.status.forget_overview();
     }
 
-    /// Applies configuration files that were read again.
-    fn reload(&mut self, result: Result<&[ConfigFile], &str>, out: &mut Outbox) {
+    /// Applies configuration files that were read again, with the `held` lists in place of theirs.
+    pub(super) fn reload(&mut self, result: Result<&[ConfigFile], &str>, held: &Lists, out: &mut Outbox) {
         let tags = self.node.local_member().tags;
         let plan = result.map_err(str::to_owned);
-        let plan = plan.and_then(|files| self.reloader.plan(files, &self.settings, &tags));
+        let plan = plan.and_then(|files| self.reloader.plan_with(held, files, &self.settings, &tags));
         self.ops.doctor.settings.on_reload(plan.is_ok());
         let plan = match plan {
             Ok(plan) => plan,
@@ -120,6 +165,7 @@ impl Agent {
             self.http.on_reload(cx);
             self.consul.on_reload(sources!(self), cx);
 
+            self.ops.local.refused.keep_only(held, cx);
             for notice in &plan.notices {
                 cx.announce(notice);
             }

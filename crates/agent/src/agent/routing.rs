@@ -7,6 +7,7 @@ use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::cx::fanout::FanOut;
 use crate::cx::ids::{CallOwner, ChildOwner, FanOutOwner, FileOwner};
 use crate::cx::request::Response;
+use crate::cx::state_file::StateFile;
 use crate::features::duties::LEASE_MARK;
 use crate::features::store::STORE_MARK;
 use crate::features::{cluster, duties, exec, files, handlers, health, instances, store};
@@ -109,6 +110,7 @@ impl Agent {
                     result.map(|contents| contents.map(|contents| contents.0)).map_err(str::to_owned);
                 self.answer_preview(Answer::File(id, result), out);
             }
+            FileOwner::Refused => with_cx!(self, out, |cx| _ = StateFile::Refused.on_file(id, &result, cx)),
             FileOwner::Http => with_cx!(self, out, |cx| self.http.on_file(id, &result, cx)),
         }
     }

@@ -12,6 +12,7 @@ pub mod kept;
 mod keys;
 pub mod lint;
 pub mod listing;
+pub mod lists;
 pub mod merge;
 mod misplaced_token;
 pub mod origins;

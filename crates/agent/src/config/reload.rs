@@ -6,11 +6,13 @@
 
 use crate::config::diagnostic::{Diagnostic, Severity};
 use crate::config::entry::tls;
+use crate::config::lists::Lists;
 use crate::config::merge::{MergedSources, merge};
 use crate::config::parsed::{Dynamic, Settings};
-use crate::config::raw::{Record, find_setting};
+use crate::config::raw::{RawDuty, Record, find_setting};
 use crate::config::{File, Sources, values};
-use crate::io::ConfigFile;
+use crate::io::preflight::PreflightRequest;
+use crate::io::{ConfigFile, FileContents};
 use crate::model::tags::{TagChange, is_reserved};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -25,6 +27,8 @@ pub(crate) struct Reloader {
     changed_files: Option<Vec<ConfigFile>>,
     /// Names of the tags that come from the configuration. All other tags were set at run time, and stay.
     mentioned: BTreeSet<Text>,
+    /// The entries of the duties in effect. They differ from those of the accepted files while a change is held back.
+    duties: Vec<RawDuty>,
 }
 
 /// Changes that a new configuration makes.
@@ -33,6 +37,8 @@ pub(crate) struct Plan {
     /// Messages to print first.
     pub(crate) notices: Vec<String>,
     pub(crate) dynamic: Dynamic,
+    /// The entries from which its duties were parsed.
+    pub(crate) duties: Vec<RawDuty>,
     /// Change of tags: `None` if they are already right, or an error that says why they stay.
     pub(crate) tags: Result<Option<TagChange>, String>,
     /// Tags of the settings; `None` if they are refused.
@@ -55,6 +61,7 @@ impl Reloader {
     pub(crate) fn new(sources: Sources) -> Reloader {
         let tags = values::tags(&sources.merged).unwrap_or_default();
         Reloader {
+            duties: sources.merged.duties.clone(),
             sources,
             changed_files: None,
             mentioned: tags.into_keys().filter(|name| !is_reserved(name)).collect(),
@@ -80,6 +87,53 @@ impl Reloader {
         self.changed_files().unwrap_or(&self.sources.files)
     }
 
+    pub(crate) fn duties(&self) -> &[RawDuty] {
+        &self.duties
+    }
+
+    /// The two lists in effect, whatever the accepted files say.
+    pub(crate) fn running_lists(&self, current: &Settings) -> Lists {
+        let files = current.dynamic.files.iter().map(|rule| rule.spec().clone());
+        Lists { files: Some(files.collect()), duties: Some(self.duties.clone()) }
+    }
+
+    /// The question what the files on disk would change.
+    pub(crate) fn preflight(&self, current: &Settings) -> PreflightRequest {
+        PreflightRequest {
+            paths: self.paths().iter().map(|path| path.as_os_str().as_encoded_bytes().to_vec()).collect(),
+            is_staged: false,
+            given: None,
+            current: self.accepted_files().to_vec(),
+            current_lists: FileContents(self.running_lists(current).encode()),
+        }
+    }
+
+    /// Those of the lists that are valid in place of the ones in these files.
+    pub(crate) fn valid_lists(&self, lists: &Lists, files: &[ConfigFile], current: &Settings) -> Lists {
+        let is_valid = |one: Lists| self.parse_with(&one, files, current).is_ok();
+        Lists {
+            files: lists.files.clone().filter(|_| is_valid(Lists { duties: None, ..lists.clone() })),
+            duties: lists.duties.clone().filter(|_| is_valid(Lists { files: None, ..lists.clone() })),
+        }
+    }
+
+    /// Puts valid lists into the settings of an agent that has not started.
+    pub(crate) fn start_with(&mut self, held: &Lists, settings: &mut Settings) {
+        if let Ok(dynamic) = self.parse_with(held, self.accepted_files(), settings) {
+            settings.dynamic.files = dynamic.files;
+            settings.dynamic.duties = dynamic.duties;
+            if let Some(duties) = &held.duties {
+                self.duties.clone_from(duties);
+            }
+        }
+    }
+
+    fn parse_with(&self, lists: &Lists, files: &[ConfigFile], current: &Settings) -> Result<Dynamic, String> {
+        let mut file = merge(files, &self.sources.flags)?.file;
+        lists.apply(&mut file);
+        current.reloaded(&file)
+    }
+
     /// Plans the changes that these files make to an agent with these settings and tags. `Err` is the message for the
     /// operator.
     pub(crate) fn plan(
@@ -88,7 +142,19 @@ impl Reloader {
         current: &Settings,
         tags: &Tags,
     ) -> Result<Plan, String> {
-        let MergedSources { file, mut warnings } = merge(files, &self.sources.flags)?;
+        self.plan_with(&Lists::default(), files, current, tags)
+    }
+
+    /// The same with the `held` lists in place of those in the files.
+    pub(crate) fn plan_with(
+        &mut self,
+        held: &Lists,
+        files: &[ConfigFile],
+        current: &Settings,
+        tags: &Tags,
+    ) -> Result<Plan, String> {
+        let MergedSources { mut file, mut warnings } = merge(files, &self.sources.flags)?;
+        held.apply(&mut file);
         let mut dynamic = current.reloaded(&file)?;
         values::discovery(&file)?;
         let errors: Vec<Diagnostic> = restart_errors(&file).collect();
@@ -111,7 +177,9 @@ impl Reloader {
         }
         let notices = values::notices(&file).into_iter().map(|(_, text)| text);
         self.changed_files = (self.sources.is_binary && files != self.sources.files).then(|| files.to_vec());
+        self.duties.clone_from(&file.duties);
         Ok(Plan {
+            duties: file.duties.clone(),
             notices: notices.chain(values::log_level(&file).err()).collect(),
             dynamic,
             tags: self.change_of_tags(&file, tags),

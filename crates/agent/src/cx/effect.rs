@@ -14,6 +14,8 @@ use super::request::{
 use crate::config::entry::check::CheckRule;
 use crate::config::entry::file::FileRule;
 use crate::config::entry::service::ServiceRule;
+use crate::config::lists::Verdict;
+use crate::io::ConfigFile;
 use crate::io::Conn;
 use crate::io::preflight::Preflight;
 use crate::model::drain::Removal;
@@ -75,8 +77,12 @@ pub(crate) enum Effect {
     /// A client has asked to apply files that cannot be loaded.
     RejectConfig,
     /// `villein reload` has refused the files, because they would do harm.
-    RefuseConfig,
-    /// `villein reload` begins, and may refuse the templates on the disk.
+    RefuseConfig(Box<Verdict>),
+    /// The files that SIGHUP has read are to take effect, wholly or in part.
+    ApplySignal(Box<SignalStep>),
+    /// A `villein reload` that has waited for those may begin.
+    ResumeReload,
+    /// A reload begins, and may refuse the templates on the disk.
     PinTemplates,
     /// The generated files are to follow the present state at once, because a reload waits for them.
     RefreshFiles,
@@ -269,6 +275,16 @@ pub(crate) enum ListPart {
     Retired(Vec<Marker>),
     /// Whether a check of the host has a warning.
     HostWarning(bool),
+}
+
+/// Settings that SIGHUP has read. They take two steps if the verdict on their lists is slow.
+#[derive(Debug)]
+pub(crate) struct SignalStep {
+    pub(crate) files: Vec<ConfigFile>,
+    /// `None` while both lists wait for it.
+    pub(crate) verdict: Option<Verdict>,
+    /// The first step ends the reload for the service manager, and for a stop that waits for it.
+    pub(crate) is_first: bool,
 }
 
 /// The generated files that a rollback puts into effect.

@@ -46,6 +46,7 @@ pub(crate) enum FileOwner {
     Standbys,
     Reload,
     Cluster,
+    Refused,
 }
 
 /// Part that talks in calls.
@@ -144,6 +145,7 @@ impl FileOwner {
             FileOwner::Standbys,
             FileOwner::Reload,
             FileOwner::Cluster,
+            FileOwner::Refused,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

@@ -4,7 +4,7 @@
 //! `#[serde(alias)]`, and a new field needs `#[serde(default)]`.
 
 use super::mounts::FoundMounts;
-use super::preflight::{Preflight, Review};
+use super::preflight::{Preflight, Review, StoredRefusal};
 use super::processes::Observation;
 use super::render::{RenderId, RenderOutput};
 use super::secret_files::InspectedFiles;
@@ -263,4 +263,6 @@ pub enum Input<'a> {
         #[serde(skip)]
         output: RenderOutput,
     },
+    /// The agent's [`refusal_file`](crate::Agent::refusal_file) exists. Comes before `Started`.
+    RefusalFound(Box<StoredRefusal>),
 }

@@ -4,14 +4,18 @@ use super::{ConfigFile, FileContents};
 use serde::{Deserialize, Serialize};
 
 /// The files to read, and those to compare them with.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PreflightRequest {
     /// The files and directories with which the agent was started.
     pub paths: Vec<Vec<u8>>,
     /// Whether the files are in the subdirectory for staged copies. The answer names them as if they were not.
     pub is_staged: bool,
+    /// The files to judge, if they have been read already. A pipe can be read only once.
+    pub given: Option<Vec<ConfigFile>>,
     /// The files in effect. What is wrong with those already is not caused by the new ones.
     pub current: Vec<ConfigFile>,
+    /// The `files` and `duties` in effect, which a refusal may have kept, for [`Lists::decode`](crate::config::lists::Lists::decode).
+    pub current_lists: FileContents,
 }
 
 /// The files on disk, and what this machine says of them.
@@ -62,7 +66,16 @@ pub struct ReviewRequest {
     pub templates: Vec<Vec<u8>>,
 }
 
-/// What those files hold.
+/// The record of a change that an earlier run has refused, with what the agent needs to compare it with the disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredRefusal {
+    /// The state file; empty if it cannot be read.
+    pub file: FileContents,
+    /// Each template of the settings that could be read, after its path.
+    pub templates: Vec<(Vec<u8>, FileContents)>,
+}
+
+/// What the files of a [`ReviewRequest`] hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Review {
     /// The driver has not looked, because it has no room for the job, or because a path is a pipe or a device.

@@ -83,7 +83,7 @@ remedies! {
 
     // Configuration
     rejected_config() = "on that host, correct the error that 'villein validate /etc/villein' shows, and run 'villein reload'";
-    pending_change() = "on that host, correct or undo the edit and run 'villein reload' before the agent restarts; 'villein reload -dry-run' shows the change and its harm, and 'journalctl -u villein' why it was taken back";
+    pending_change() = "on that host, correct or undo the edit and run 'villein reload', with -force if you intend it; 'villein reload -dry-run' shows the change and its harm, and 'journalctl -u villein' why it was taken back";
     pending_restart() = "run 'systemctl restart villein' on that host, or undo the change and run 'villein reload'";
     pending_voters() = "undo the change and run 'villein reload', or make it on all hosts with the voters stopped, as docs/guides/voters.md describes";
 

@@ -6,6 +6,7 @@
 
 use crate::config::listing::leaves::{self, HIDDEN};
 use crate::config::listing::{Listing, Row, Source};
+use crate::config::merge::merge;
 use crate::config::raw::find_setting;
 use crate::config::reload::{Reloader, Unapplied};
 use crate::config::{File, Settings, values};
@@ -54,6 +55,7 @@ fn configuration(reloader: &Reloader, view: View<'_>, cx: &Cx<'_>) -> Result<Con
 
     let unapplied = view.local.config.unapplied();
     undo_unapplied(&mut listing, at_start, unapplied, cx.settings);
+    undo_held_lists(&mut listing, reloader, cx.settings)?;
     apply_keyring(&mut listing, keys, &sources.merged, unapplied, cx);
     apply_tags(&mut listing, view, cx);
     apply_enrollment(&mut listing, cx.settings);
@@ -64,6 +66,20 @@ fn configuration(reloader: &Reloader, view: View<'_>, cx: &Cx<'_>) -> Result<Con
         row.note = INVALID.into();
     }
     Ok(Configuration { reload_failed: view.local.config.is_rejected(), ..listing.into_reply() })
+}
+
+/// Replaces the `files` and `duties` of the latest files if their change was held back or taken back.
+fn undo_held_lists(listing: &mut Listing, reloader: &Reloader, settings: &Settings) -> Result<(), String> {
+    let accepted = merge(reloader.accepted_files(), &reloader.sources().flags)?.file;
+    let mut running = accepted.clone();
+    reloader.running_lists(settings).apply(&mut running);
+
+    for key in accepted.differing_settings(&running).into_iter().map(|setting| setting.key) {
+        listing.ignore(|row| row.setting() == key, "its change was refused or taken back");
+        let rows = Listing::new(&[], &running)?.take(|row| row.setting() == key);
+        listing.settings.extend(rows.into_iter().map(|row| Row { source: EARLIER, ..row }));
+    }
+    Ok(())
 }
 
 /// Replaces the values of the latest files that no reload has applied.

@@ -1,4 +1,4 @@
-//! Remembers how the configuration on disk differs from what runs, because the next start would apply it unseen.
+//! Remembers how the configuration on disk differs from what runs, so that `status` can warn of it.
 //!
 //! It knows the outcome of the last reload, and has the driver read the files now and then. `ops/reload/review.rs` compares them.
 //! Invariant: a review changes only warnings, and runs no command.

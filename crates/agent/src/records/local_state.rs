@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Input;
 use super::config::ConfigState;
+use super::refused::Refused;
 use super::secret_files::ReadableSecrets;
 use super::tls::TlsListeners;
 use crate::config::Sources;
@@ -25,6 +26,7 @@ pub(crate) struct LocalState {
     /// Whether the log has said that the cluster no longer uses the configured key.
     has_logged_old_key: bool,
     pub(crate) config: ConfigState,
+    pub(crate) refused: Refused,
     pub(crate) tls: TlsListeners,
     pub(crate) readable_secrets: ReadableSecrets,
     /// The generated files that cannot be written, with the errors. An attempt to write one would reveal that only at the

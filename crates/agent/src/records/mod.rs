@@ -30,6 +30,7 @@ pub(crate) mod notifiers;
 pub(crate) mod own_list;
 mod own_services;
 pub(crate) mod queued_departures;
+pub mod refused;
 pub(crate) mod secret_files;
 pub(crate) mod service_events;
 pub(crate) mod sites;

@@ -3,9 +3,11 @@
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, assert_has, cluster, codes, findings, kill, problems, seconds, start};
 use serde_json::{Value, json};
-use villein_agent::io::{ConfigFile, Input};
+use villein_agent::io::preflight::Preflight;
+use villein_agent::io::{ConfigFile, Conn, ConnEvent, Input};
 use villein_rpc::Request;
 use villein_rpc::instances::Dismiss;
+use villein_rpc::reload::Reload;
 
 const LOAD_BALANCER: usize = 1;
 
@@ -38,10 +40,18 @@ fn reload(cluster: &mut Cluster, at: usize, keys: &Value) {
     cluster.pass(seconds(6));
 }
 
-/// The problems that the other host sees after an edit of the template. A reload needs only the keys that it applies.
+/// The problems that the other host sees after a forced edit of the template. A reload needs only the keys that it applies.
 fn after_edit(cluster: &mut Cluster, names: &str) -> String {
     cluster.hosts[LOAD_BALANCER].files.insert("/t".to_owned(), template(names).into());
-    reload(cluster, LOAD_BALANCER, &load_balancer());
+    let (conn, flags) = (CLIENT + 2, Reload { is_forced: true, ..Reload::default() });
+    cluster.local_client(LOAD_BALANCER, conn);
+    cluster.request(LOAD_BALANCER, conn, 1, &Request::Reload(flags));
+
+    let files = vec![ConfigFile { path: "c.json".to_owned(), bytes: load_balancer().to_string().into() }];
+    cluster.give(LOAD_BALANCER, Input::Preflighted(Ok(Preflight { files, ..Preflight::default() }).into()));
+    cluster.pass(seconds(6));
+    cluster.take(LOAD_BALANCER, conn);
+    cluster.give(LOAD_BALANCER, Input::Conn { conn: Conn::Rpc(conn), event: ConnEvent::Failed("done") });
     of_services(cluster, 0)
 }
 

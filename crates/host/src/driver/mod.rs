@@ -244,11 +244,13 @@ impl Driver {
             self.listen(net);
             let process_env = std::mem::take(&mut self.process_env);
             let has_log = self.agent.store_log().is_some_and(|log| log.exists());
+            let refusal = crate::preflight::review::stored_refusal(&self.agent);
             // The clock of leases is reported first too, so that the agent never counts on another one.
             ended = self
                 .dispatch(Input::ProcessEnv(process_env), net)
                 .or_else(|| self.dispatch(Input::Aliases(crate::net::aliases::find()), net))
                 .or_else(|| has_log.then(|| self.dispatch(Input::StoreLogFound, net)).flatten())
+                .or_else(|| self.dispatch(Input::RefusalFound(refusal?.into()), net))
                 .or_else(|| self.dispatch(Input::Started, net));
             if let Some(events) = self.machine.writers.take_known_events().filter(|_| ended.is_none()) {
                 ended = self.dispatch(Input::EventsRead(&events), net);

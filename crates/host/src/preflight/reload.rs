@@ -13,6 +13,7 @@ use villein_agent::config::File;
 use villein_agent::config::decoder::{Problem, decode};
 use villein_agent::config::diagnostic::{Diagnostic, Severity};
 use villein_agent::config::lint::check::never_failing;
+use villein_agent::config::lists::Lists;
 use villein_agent::config::origins::Origins;
 use villein_agent::io::ConfigFile;
 use villein_agent::io::preflight::{Preflight, PreflightRequest, SettingError};
@@ -20,14 +21,19 @@ use villein_rpc::reload::{PRIVATE_COPIES, STAGED};
 
 /// `Err` is the message for the operator.
 pub(crate) fn run(request: &PreflightRequest, flags: &File) -> Result<Preflight, String> {
-    let ConfigRead { files, passed_over } = read(request)?;
+    let ConfigRead { files, passed_over } = match &request.given {
+        Some(files) => ConfigRead { files: files.clone(), passed_over: Vec::new() },
+        None => read(request)?,
+    };
     interface::check(&files, flags)?;
 
     let log_lines = lints::lines(&files, flags);
     let mut preflight = Preflight { warnings: passed_over, log_lines, ..Preflight::default() };
     // Of a file that cannot be decoded, the agent gives the error.
     if let Some((proposed, current)) = origins(&files, flags).zip(origins(&request.current, flags)) {
-        compare(&proposed, &current.merged(), &mut preflight);
+        let mut current = current.merged();
+        Lists::decode(&request.current_lists.0).apply(&mut current);
+        compare(&proposed, &current, &mut preflight);
     }
     Ok(Preflight { files, ..preflight })
 }

@@ -8,9 +8,10 @@ use crate::net::interface;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use villein_agent::Agent;
 use villein_agent::config::File;
 use villein_agent::io::FileContents;
-use villein_agent::io::preflight::{Review, ReviewRequest};
+use villein_agent::io::preflight::{Review, ReviewRequest, StoredRefusal};
 
 pub(crate) fn run(request: &ReviewRequest, flags: &File) -> Review {
     let paths: Vec<PathBuf> = request.paths.iter().map(|path| OsStr::from_bytes(path).into()).collect();
@@ -30,6 +31,17 @@ pub(crate) fn run(request: &ReviewRequest, flags: &File) -> Review {
         },
         _ => Review::Refused,
     }
+}
+
+/// The record of a refusal that an earlier run has left, with the templates on disk; `None` if there is none.
+pub(crate) fn stored_refusal(agent: &Agent) -> Option<StoredRefusal> {
+    let path = agent.refusal_file().filter(|path| path.exists())?;
+    let file =
+        read_opened(open_regular(&path), &path, limits::SHARED_FILE).ok().flatten().unwrap_or_default();
+
+    let paths = agent.templates().map(|path| path.as_os_str().as_bytes());
+    let templates = paths.filter_map(|path| Some((path.to_vec(), template(path)?))).collect();
+    Some(StoredRefusal { file: FileContents(file), templates })
 }
 
 fn template(path: &[u8]) -> Option<FileContents> {

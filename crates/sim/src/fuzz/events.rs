@@ -8,6 +8,7 @@ use villein_agent::features::handlers::events_file;
 use villein_agent::io::{ChildId, Input, Process};
 use villein_agent::model::peer::trailer;
 use villein_agent::model::{alerts, leaders, marker};
+use villein_agent::records::refused;
 use villein_agent::records::{catch_up, departures, history_file};
 use villein_agent::text::colours::Colours;
 use villein_agent::text::escape;
@@ -33,6 +34,8 @@ pub fn events(bytes: &[u8]) {
     assert_eq!(wanted.as_deref().and_then(wanted_services::rewrite), wanted);
     let verdicts = verdicts::rewrite(&[b"villein file-verdicts 1\n", bytes].concat());
     assert_eq!(verdicts.as_deref().and_then(verdicts::rewrite), verdicts);
+    let refused = refused::rewrite(&[b"villein refused 1\n", bytes].concat());
+    assert_eq!(refused.as_deref().and_then(refused::rewrite), refused);
     marker::verify_round_trip(bytes);
     let ledger = alerts::rewrite(&[b"villein alerts 1\n", bytes].concat());
     assert_eq!(ledger.as_deref().and_then(alerts::rewrite), ledger);

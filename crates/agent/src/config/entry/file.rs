@@ -68,6 +68,11 @@ pub(crate) enum RevisionSource {
 }
 
 impl FileRule {
+    /// The entry that it was parsed from.
+    pub(crate) fn spec(&self) -> &RawFile {
+        &self.spec
+    }
+
     /// Whether both were parsed from equal entries.
     pub(crate) fn is_same(&self, other: &FileRule) -> bool {
         self.spec == other.spec

@@ -145,7 +145,7 @@ problems! {
     "Configuration and handlers" {
         /// The last reload was rejected, so the previous configuration is still in effect.
         ReloadFailed = "reload-failed": Warning, SETTINGS, Part("reload"), [rejected_config];
-        /// `villein reload` has refused a change or rolled it back, and the agent's next start would apply it. The warning ends when
+        /// A reload has refused a change or rolled it back, and the files on disk [still hold it](commands.md#a-change-that-waits-on-disk). The warning ends when
         /// a reload succeeds, or when the files and templates equal what runs.
         ChangePending = "change-pending": Warning, SETTINGS, Part("reload"), [pending_change], hidden_by: &[Code::ReloadFailed, Code::ConfigInvalid];
         /// The last reload found an error in a setting that only a restart applies, or the files have been invalid for ten minutes.

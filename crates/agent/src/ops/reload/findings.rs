@@ -3,9 +3,11 @@
 //! Invariant: the report leaves only through [`Findings::into_redacted`], which removes keys and tokens from all its text.
 
 use crate::config::decoder::decode;
+use crate::config::lists::{FileSet, Verdict};
+use crate::config::raw::RawDuty;
 use crate::config::redaction::Redactor;
 use crate::config::reload::Reloader;
-use crate::io::preflight::Preflight;
+use crate::io::ConfigFile;
 use villein_core::text::Text;
 use villein_rpc::reload::{CONFIG_INVALID, Change, Harm, ReloadReport};
 
@@ -14,6 +16,8 @@ pub(super) struct Findings {
     pub(super) report: ReloadReport,
     /// The services whose last instances the change removes, and of whose loss the report tells the operator.
     pub(super) retired: Vec<String>,
+    /// The kind of each harm in the report.
+    harm_kinds: Vec<HarmKind>,
     redactor: Redactor,
 }
 
@@ -62,11 +66,10 @@ pub(super) enum Action {
 
 impl Findings {
     /// Notes the secrets of the running configuration, and of the proposed one.
-    pub(super) fn learn_secrets(&mut self, reloader: &Reloader, proposed: Option<&Preflight>) {
+    pub(super) fn learn_secrets(&mut self, reloader: &Reloader, proposed: &[ConfigFile]) {
         self.redactor.learn(&reloader.sources().merged);
 
         // Each file counts alone, because a later one may override a secret, and the merge may fail.
-        let proposed = proposed.iter().flat_map(|preflight| &preflight.files);
         for decoded in
             reloader.accepted_files().iter().chain(proposed).filter_map(|file| decode(&file.bytes).ok())
         {
@@ -84,11 +87,63 @@ impl Findings {
     }
 
     pub(super) fn harm(&mut self, kind: HarmKind, subject: &str, text: String) {
+        self.harm_kinds.push(kind);
         self.report.harm.push(Harm { code: kind.code().into(), subject: subject.into(), text: text.into() });
     }
 
     pub(super) fn has_harm(&self) -> bool {
         !self.report.harm.is_empty()
+    }
+
+    /// Holds back each of these lists whose own change does harm. One that only follows another setting goes with that setting.
+    pub(super) fn verdict(&self, files: FileSet, duties: Vec<RawDuty>) -> Verdict {
+        let is_blamed = |list| self.blamed().any(|(blamed, _)| blamed == list);
+        Verdict { files, duties, holds_files: is_blamed(Kind::File), holds_duties: is_blamed(Kind::Duty) }
+    }
+
+    /// The reasons of that verdict, for the log.
+    pub(super) fn harm_of_lists(&self) -> impl Iterator<Item = Text> {
+        self.blamed().map(|(_, harm)| self.redacted(&harm.text.to_string()))
+    }
+
+    /// Each harm that a change of `files` or `duties` causes, with the kind of that list's entries.
+    fn blamed(&self) -> impl Iterator<Item = (Kind, &Harm)> {
+        let all = self.harm_kinds.iter().zip(&self.report.harm);
+        all.filter_map(|(kind, harm)| Some((self.cause(*kind, &harm.subject)?, harm)))
+    }
+
+    fn cause(&self, kind: HarmKind, subject: &Text) -> Option<Kind> {
+        let (list, entry) = match kind {
+            HarmKind::FileLosesService
+            | HarmKind::FileLosesMembers
+            | HarmKind::FileFails
+            | HarmKind::FileCheckFails
+            | HarmKind::FileAbandoned
+            | HarmKind::FileExposesSecret => (Kind::File, Some(subject)),
+            HarmKind::DutyCheckFails
+            | HarmKind::AddressUnplaceable
+            | HarmKind::AddressLost
+            | HarmKind::AddressConflict => (Kind::Duty, None),
+            // Their subject is a key, such as `files[2].reload`.
+            HarmKind::RestartFails | HarmKind::SettingBroken if subject.starts_with(b"files[") => {
+                (Kind::File, None)
+            }
+            HarmKind::RestartFails | HarmKind::SettingBroken if subject.starts_with(b"duties[") => {
+                (Kind::Duty, None)
+            }
+            HarmKind::RestartFails
+            | HarmKind::SettingBroken
+            | HarmKind::ConfigInvalid
+            | HarmKind::KeyNeeded
+            | HarmKind::KeyMayBeNeeded
+            | HarmKind::ServiceLost
+            | HarmKind::InstanceFails
+            | HarmKind::HostFails => return None,
+        };
+
+        // A file that is defined as before suffers from another setting.
+        let mut changes = self.report.changes.iter().filter(|change| change.kind == list.word());
+        changes.any(|change| entry.is_none_or(|name| change.name == *name)).then_some(list)
     }
 
     pub(super) fn warn(&mut self, text: String) {
@@ -107,7 +162,7 @@ impl Findings {
     }
 
     pub(super) fn into_redacted(self) -> ReloadReport {
-        let Findings { mut report, redactor, retired: _ } = self;
+        let Findings { mut report, redactor, retired: _, harm_kinds: _ } = self;
         let ReloadReport {
             settings,
             changes,

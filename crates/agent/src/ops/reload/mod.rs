@@ -2,6 +2,7 @@
 //!
 //! The driver reads the files ([`Preflight`]), `preview` judges them against the live cluster, and the agent applies them as after
 //! SIGHUP. `verification` waits for the result, checks it, and has `rollback` take a bad one back. There is one reload at a time.
+//! `signal` gives the `files` and `duties` of SIGHUP the same preview.
 //!
 //! Invariants: the agent reads only the paths that it was started with, and a client supplies no path and no setting. The files
 //! that take effect are the ones that were previewed. Nothing takes effect for a dry run, or for a client that has gone.
@@ -21,6 +22,7 @@ pub(crate) mod review;
 mod rollback;
 mod services;
 mod settings;
+mod signal;
 mod suspension;
 mod trials;
 mod verification;
@@ -28,15 +30,17 @@ mod verification;
 use self::findings::{Findings, HarmKind};
 use self::preview::Preview;
 use self::progress::Reporter;
+use self::signal::Signals;
 use self::verification::{Change, Verification};
+use crate::config::lists::Verdict;
 use crate::config::merge::merge;
-use crate::config::reload::Reloader;
+use crate::config::reload::{Plan, Reloader};
 use crate::cx::Cx;
 use crate::cx::child::is_running_file_command;
 use crate::cx::effect::Effect;
 use crate::cx::request::{RequestId, Response};
-use crate::io::Conn;
 use crate::io::preflight::{Preflight, PreflightRequest};
+use crate::io::{ConfigFile, Conn};
 use crate::limits::PREVIEW_WAIT;
 use crate::records::{Input, View};
 use std::path::Path;
@@ -50,6 +54,9 @@ pub(crate) use self::preview::Answer;
 #[derive(Debug, Default)]
 pub(crate) struct Reloads {
     current: Option<Box<Request>>,
+    signals: Signals,
+    /// A command that has come right after a signal, and begins when the settings of that are in effect.
+    waiting: Option<(RequestId, Reload)>,
 }
 
 #[derive(Debug)]
@@ -84,6 +91,10 @@ impl Reloads {
         view: View<'_>,
         cx: &mut Cx<'_>,
     ) {
+        if self.signals.is_in_grace() && self.waiting.is_none() {
+            self.waiting = Some((client, flags));
+            return;
+        }
         if let Err(why) = self.admit(&flags, reloader, view, cx) {
             return cx.respond(client, Response::Done(Err(why.to_owned())));
         }
@@ -91,11 +102,7 @@ impl Reloads {
         if !flags.is_dry_run {
             cx.emit(Effect::PinTemplates);
         }
-        cx.out.preflight(PreflightRequest {
-            paths: reloader.paths().iter().map(|path| path.as_os_str().as_encoded_bytes().to_vec()).collect(),
-            is_staged: flags.is_staged,
-            current: reloader.accepted_files().to_vec(),
-        });
+        cx.out.preflight(PreflightRequest { is_staged: flags.is_staged, ..reloader.preflight(cx.settings) });
         self.current = Some(Box::new(Request {
             client: Some(client),
             reporter: Reporter::new(&flags, cx.clock.now),
@@ -104,6 +111,27 @@ impl Reloads {
             findings: Findings::default(),
             stage: Stage::Reading { until: cx.clock.now + PREVIEW_WAIT },
         }));
+    }
+
+    pub(crate) fn take_waiting(&mut self) -> Option<(RequestId, Reload)> {
+        self.waiting.take()
+    }
+
+    /// Takes the valid files that SIGHUP has read. Returns whether they replace those of a signal that is still unanswered.
+    pub(crate) fn on_signal(
+        &mut self,
+        files: &[ConfigFile],
+        plan: Plan,
+        reloader: &Reloader,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) -> bool {
+        if let Some(request) = &mut self.current {
+            request.is_overtaken = true;
+        }
+        let replaces_another = self.signals.begin(files, plan, reloader, cx);
+        self.signals.advance(self.current.is_some(), view, cx);
+        replaces_another
     }
 
     fn admit(
@@ -122,7 +150,7 @@ impl Reloads {
             )
         } else if !view.features.files.report().is_running() {
             Err("the agent is starting or stopping; try again when it runs")
-        } else if self.current.is_some() {
+        } else if self.current.is_some() || self.signals.is_busy() {
             Err("another reload or dry run is in progress; try again when it has ended")
         } else if has_private_copies && !flags.is_staged {
             Err(NEEDS_STAGING)
@@ -141,6 +169,9 @@ impl Reloads {
         view: View<'_>,
         cx: &mut Cx<'_>,
     ) {
+        if self.signals.awaits_preflight() {
+            return self.signals.on_preflight(result, view, cx);
+        }
         let Some(mut request) =
             self.current.take_if(|request| matches!(request.stage, Stage::Reading { .. }))
         else {
@@ -150,7 +181,7 @@ impl Reloads {
             return;
         }
 
-        request.findings.learn_secrets(reloader, result.as_ref().ok());
+        request.findings.learn_secrets(reloader, result.as_ref().map_or(&[], |preflight| &preflight.files));
         let preflight = match result {
             Ok(preflight) => preflight,
             Err(why) => return request.reject(&[why], cx),
@@ -178,6 +209,7 @@ impl Reloads {
 
     /// Gives the request something that it has asked for.
     pub(crate) fn on_answer(&mut self, answer: Answer<'_>, cx: &mut Cx<'_>) {
+        let Some(answer) = self.signals.on_answer(answer, cx) else { return };
         match self.current.as_deref_mut().map(|request| &mut request.stage) {
             Some(Stage::Previewing(preview)) => preview.on_answer(answer, cx),
             Some(Stage::Preparing(change)) => change.on_answer(answer, cx),
@@ -200,6 +232,7 @@ impl Reloads {
     }
 
     pub(crate) fn on_disconnected(&mut self, conn: Conn) {
+        self.waiting.take_if(|(client, _)| client.conn == conn);
         if let Some(request) = &mut self.current {
             request.client.take_if(|client| client.conn == conn);
         }
@@ -207,6 +240,9 @@ impl Reloads {
 
     /// A client has lost its access. If its own reload has replaced the token, it still learns the result.
     pub(crate) fn on_revoked(&mut self, conn: Conn, cx: &mut Cx<'_>) {
+        if let Some((client, _)) = self.waiting.take_if(|(client, _)| client.conn == conn) {
+            cx.respond(client, Response::Done(Err(refusal::AUTHENTICATION_REQUIRED.to_owned())));
+        }
         if let Some(request) = &mut self.current
             && request.client.is_some_and(|client| client.conn == conn)
             && !matches!(request.stage, Stage::Applying(_))
@@ -217,13 +253,12 @@ impl Reloads {
 
     #[inline]
     pub(crate) fn handle(&mut self, input: Input, view: View<'_>, cx: &mut Cx<'_>) {
-        let Some(request) = &mut self.current else { return };
-        match input {
-            Input::Reload => match &mut request.stage {
+        match (input, &mut self.current) {
+            (Input::Reload, Some(request)) => match &mut request.stage {
                 Stage::Applying(verification) => verification.on_reload(),
                 _ => request.is_overtaken = true,
             },
-            Input::Tick => {
+            (Input::Tick, Some(_)) => {
                 self.current = self.current.take().and_then(|request| request.advance(view, cx));
                 if let Some(request) = &mut self.current {
                     request.report_progress(view, cx);
@@ -231,18 +266,21 @@ impl Reloads {
             }
             _ => {}
         }
+        if input == Input::Tick && self.signals.is_busy() {
+            self.signals.advance(self.current.is_some(), view, cx);
+        }
     }
 
     #[inline]
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let request = self.current.as_ref()?;
+        let Some(request) = &self.current else { return self.signals.deadline() };
         let of_stage = match &request.stage {
             Stage::Reading { until } => request.client.map(|_| *until),
             Stage::Previewing(preview) => preview.deadline(),
             Stage::Preparing(change) => change.deadline(),
             Stage::Applying(verification) => verification.deadline(),
         };
-        earliest([of_stage, request.client.and(request.reporter.deadline())])
+        earliest([of_stage, request.client.and(request.reporter.deadline()), self.signals.deadline()])
     }
 }
 
@@ -262,8 +300,9 @@ impl Request {
                 }
                 if preview.advance(view, cx) {
                     preview.conclude(&mut self.findings, view, cx);
+                    let verdict = preview.verdict(&self.findings);
                     let change = preview.take_change(self.flags.is_forced, view, cx);
-                    return self.decide(change, view, cx);
+                    return self.decide(change, verdict, view, cx);
                 }
             }
             Stage::Preparing(change) => {
@@ -282,7 +321,13 @@ impl Request {
     }
 
     /// Goes on with the previewed files if the client wants that, and nothing stands against it.
-    fn decide(mut self: Box<Self>, change: Change, view: View<'_>, cx: &mut Cx<'_>) -> Option<Box<Request>> {
+    fn decide(
+        mut self: Box<Self>,
+        change: Change,
+        verdict: Verdict,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) -> Option<Box<Request>> {
         if !self.may_go_on(view, cx) {
             return None;
         }
@@ -290,7 +335,7 @@ impl Request {
             if self.flags.is_dry_run {
                 files::warn_of_rollback(view.local.config.restored(), &mut self.findings);
             } else {
-                cx.emit(Effect::RefuseConfig);
+                cx.emit(Effect::RefuseConfig(Box::new(verdict)));
             }
             self.respond(cx);
             return None;

@@ -12,6 +12,7 @@ use super::needed_keys::NeededKeys;
 use super::trials::Trials;
 use super::verification::Change;
 use super::{files, services, settings};
+use crate::config::lists::{FileSet, Verdict};
 use crate::config::reload::Plan;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
@@ -204,6 +205,13 @@ impl Preview {
         files::evaluate(&self.effects, proposed, current, proposal, findings);
         self.exposure.as_ref().expect("the preview has ended").evaluate(findings);
         self.needed_keys.evaluate(findings);
+    }
+
+    /// The lists that it has judged, and those of them that `findings` blame.
+    pub(super) fn verdict(&self, findings: &Findings) -> Verdict {
+        let templates = self.effects.iter().map(|effect| effect.template.clone());
+        findings
+            .verdict(FileSet::new(self.plan.dynamic.files.iter().zip(templates)), self.plan.duties.clone())
     }
 
     /// The very files and templates that it has judged.

@@ -1,7 +1,7 @@
 //! Compares the configuration on disk with what runs, for the warnings of [`ConfigState`](crate::records::config::ConfigState).
 //!
-//! After a rollback, the generated files that run are not those of the accepted configuration. So they are compared with the
-//! entries and the templates in use. Invariant: white space, and the division into files, make no difference.
+//! After a refusal or a rollback, the `files` and `duties` that run are not those of the accepted configuration. So they are compared
+//! with the entries and the templates in use. Invariant: white space, and the division into files, make no difference.
 
 use crate::config::File;
 use crate::config::entry::file::{FileRule, Source};
@@ -40,22 +40,28 @@ pub(crate) fn compare(review: &Review, reloader: &Reloader, view: View<'_>, cx: 
 
     let (proposed, running) = (&plan.dynamic.files, &cx.settings.dynamic.files);
     let is_same = has_same_settings
+        && plan.dynamic.duties == cx.settings.dynamic.duties
         && proposed.len() == running.len()
         && proposed.iter().all(|rule| running.iter().any(|other| other.is_same(rule)))
         && proposed.iter().all(|rule| has_same_template(rule, templates, view));
     Some(if is_same { OnDisk::Same } else { OnDisk::Different })
 }
 
-/// All settings but the entries of generated files.
+/// All settings but the entries of generated files and duties.
 fn other_settings(files: &[ConfigFile], reloader: &Reloader) -> Option<File> {
     let mut merged = merge(files, &reloader.sources().flags).ok()?.file;
     merged.files.clear();
+    merged.duties.clear();
     Some(merged)
 }
 
 fn has_same_template(rule: &FileRule, templates: &[(Vec<u8>, FileContents)], view: View<'_>) -> bool {
-    let Source::Template(path) = &rule.source else { return true };
-    let found = templates.iter().find(|(other, _)| other == path.as_os_str().as_encoded_bytes());
-    let on_disk = found.and_then(|(_, contents)| Template::read(path, &contents.0).ok());
-    on_disk.as_ref() == view.features.files.report().template_in_use(&rule.plan.path)
+    template_of(rule, templates).as_ref() == view.features.files.report().template_in_use(&rule.plan.path)
+}
+
+/// The template of an entry, if it is among those that the driver has read, and is text.
+pub(crate) fn template_of(rule: &FileRule, templates: &[(Vec<u8>, FileContents)]) -> Option<Template> {
+    let Source::Template(path) = &rule.source else { return None };
+    let (_, contents) = templates.iter().find(|(other, _)| other == path.as_os_str().as_encoded_bytes())?;
+    Template::read(path, &contents.0).ok()
 }

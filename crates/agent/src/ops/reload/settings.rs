@@ -22,7 +22,8 @@ pub(super) fn compare(
     cx: &Cx<'_>,
 ) {
     let sources = reloader.sources();
-    let accepted = merge(reloader.accepted_files(), &sources.flags).expect("they were accepted").file;
+    let mut accepted = merge(reloader.accepted_files(), &sources.flags).expect("they were accepted").file;
+    reloader.running_lists(cx.settings).apply(&mut accepted);
     let since_reload = differences::between(&accepted, proposed);
     findings.report.has_changes = !since_reload.is_empty();
 

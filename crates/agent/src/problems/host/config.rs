@@ -50,7 +50,7 @@ fn of_setback(setback: Setback, restored: &[String]) -> Problem {
         Setback::TakenBack => format!("has taken back its change of {}", listed(&restored)),
     };
     Problem::new(Code::ChangePending, &what, remedy::pending_change())
-        .because("the files on disk still hold the change, and the agent's next start would apply it")
+        .because("the files on disk still hold the change")
 }
 
 /// Whether a restart would turn encryption on or off. A keyring file overrides the key, and without one, a key that is not

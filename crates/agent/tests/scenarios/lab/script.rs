@@ -11,6 +11,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use villein_agent::io::mounts::FoundMounts;
+use villein_agent::io::preflight::PreflightRequest;
 use villein_agent::io::tls::Validity;
 use villein_agent::io::{
     Action, ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Input, Kill, Lookup, Outbox, Probe, Process,
@@ -189,6 +190,8 @@ impl Environment for Script {
             | Action::WriteReplica(_)
             | Action::StopReplica
             | Action::ListDirectory(_)
+            | Action::Preflight(PreflightRequest { given: Some(_), .. })
+            | Action::FindPublic(_)
             | Action::Exit(_) => {
                 return world.perform(host, action);
             }

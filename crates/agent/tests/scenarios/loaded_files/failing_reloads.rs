@@ -61,7 +61,7 @@ fn changed_template_or_entry_is_rolled_back() {
         },
         |site| {
             site.config["files"][0]["name"] = "other".into();
-            site.reload_agent();
+            site.restart_agent();
         },
     ];
     for change in changes {

@@ -57,7 +57,8 @@ fn outdated_program_delays_only_drains_that_its_revision_may_not_reflect() {
     for is_known in [true, false] {
         let mut site = Site::new(&json!({"loaded": "ask-lb", "service": "db"}));
         site.write("/lb.j2", "answer {{ revision }}\n{{ members }}");
-        site.reload_agent();
+        // A signal would hold this template back, because it loses the service.
+        site.restart_agent();
         site.pass(5);
         let earlier = site.file();
         site.write("/lb.j2", "answer {{ revision }}\n{{ members }} more");

@@ -114,10 +114,10 @@ fn conclusion(report: &ReloadReport, verdict: Verdict, is_dry_run: bool) -> &'st
              restart would fail. Correct them."
         }
         Verdict::Harmful if is_dry_run => {
-            "Dry run: 'villein reload' would refuse this change. The files on disk still hold it, and a restart would apply it."
+            "Dry run: 'villein reload' would refuse this change. The files on disk still hold it."
         }
         Verdict::Harmful => {
-            "Refused: nothing was changed. The files on disk still hold the change, and a restart would apply it.\n\
+            "Refused: nothing was changed. The files on disk still hold the change.\n\
              Correct them, or run 'villein reload -force' if you intend this."
         }
         Verdict::Previewed if !report.has_changes => "Dry run: there is nothing to change.",
@@ -133,11 +133,11 @@ fn conclusion(report: &ReloadReport, verdict: Verdict, is_dry_run: bool) -> &'st
         Verdict::Applied => "Reloaded; no setting or generated file has changed.",
         Verdict::Failed if report.has_recovered => {
             "The change of these files was taken back, and that has helped. All other settings are in effect.\n\
-             The files on disk still hold the change, and a restart would apply it. Correct them, and reload again."
+             The files on disk still hold the change. Correct them, and reload again."
         }
         Verdict::Failed if !report.restored.is_empty() => {
             "The change of these files was taken back, but that has NOT helped. All other settings are in effect.\n\
-             The files on disk still hold the change, and a restart would apply it. See 'villein status'."
+             The files on disk still hold the change. See 'villein status'."
         }
         Verdict::Failed => {
             "The new configuration is in effect, but a part of the reload has failed. See 'villein status'."

@@ -67,7 +67,7 @@ fn refusal_warns_of_a_restart_and_force_overrides_it() {
     for expected in [
         "\n-server web1:8080\n",
         "would lose every instance of web, which has 1 healthy",
-        "a restart would apply it",
+        "The files on disk still hold the change",
     ] {
         assert!(printed.contains(expected), "{printed}");
     }

@@ -6,6 +6,7 @@ mod harm;
 mod other_commands;
 mod pending;
 mod previews;
+mod refusals;
 mod renames;
 mod results;
 mod retirement;

@@ -1,4 +1,4 @@
-//! The warning about a change that waits on disk for the agent's next start.
+//! The warning about a change that waits on disk.
 
 use super::{Site, TEMPLATE, configure, each, entry, reload, write};
 use crate::support::host::{Host, villein};
@@ -12,7 +12,7 @@ fn problems(host: &Host) -> String {
 }
 
 #[track_caller]
-fn await_problems(host: &Host, codes: &str) {
+pub(super) fn await_problems(host: &Host, codes: &str) {
     wait_until(&format!("the problems are '{codes}'"), || problems(host) == codes, || problems(host));
 }
 

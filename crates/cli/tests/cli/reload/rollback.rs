@@ -1,6 +1,7 @@
 //! What `reload` checks after a change, and what it takes back.
 //!
-//! The load balancer is the file `running`, into which `reload` copies all generated files. It serves unless that says `broken`.
+//! The load balancer is the file `running`, into which `reload` copies all generated files. It serves unless that says `broken`,
+//! `flaky` or `limited`.
 
 use super::{Site, TEMPLATE, configure, entry, reload, write};
 use crate::support::host::{succeeds, villein};
@@ -28,11 +29,15 @@ impl Proxy {
         let listener = TcpListener::bind(format!("127.69.{net}.1:8000")).expect("the address is this test's");
         let running = site.lb.dir.path("running");
         thread::spawn(move || {
-            for mut stream in listener.incoming().flatten() {
+            for (number, mut stream) in listener.incoming().flatten().enumerate() {
                 let lines = BufReader::new(&stream).lines().map_while(Result::ok);
                 lines.take_while(|line| !line.is_empty()).for_each(drop);
-                let serves = fs::read_to_string(&running).is_ok_and(|text| !text.contains("broken"));
-                let status = if serves { "200 OK" } else { "503 Service Unavailable" };
+                let status = match fs::read_to_string(&running) {
+                    Ok(text) if text.contains("limited") => "429 Too Many Requests",
+                    Ok(text) if text.contains("flaky") && number % 3 == 0 => "502 Bad Gateway",
+                    Ok(text) if !text.contains("broken") => "200 OK",
+                    _ => "503 Service Unavailable",
+                };
                 let _ = write!(stream, "HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n");
             }
         });
@@ -125,7 +130,45 @@ fn forced_change_stays_with_a_warning_and_a_check_that_failed_before_is_not_used
     assert!(proxy.running().ends_with("broken"));
 
     proxy.set_template("still broken");
-    assert_lists(&proxy.reload("", 0), "warnings", "nothing was checked after the change");
+    let report = proxy.reload("", 0);
+    assert_lists(&report, "warnings", "nothing was checked after the change");
+    assert_lists(
+        &report,
+        "warnings",
+        "www at this host's address was skipped: it failed before the change: 503",
+    );
+}
+
+#[test]
+fn change_that_breaks_every_third_request_is_taken_back_and_stays_so() {
+    let mut proxy = Proxy::new(248);
+    proxy.set_template("flaky");
+    let report = proxy.reload("", 1);
+    assert_lists(&report, "failures", "now fails: 502 Bad Gateway (in ");
+    assert_eq!(proxy.running(), SERVERS);
+
+    proxy.site.lb.restart("KILL");
+    let lb = &proxy.site.lb;
+    let warnings = || lb.agent.output().matches("on disk was taken back").count();
+    wait_until("the start has warned", || warnings() == 1, || lb.agent.output());
+    succeeds(lb, "register -service=web -port=8081 -check=none");
+    proxy.await_running(&format!("server lb:8081\n{SERVERS}"));
+
+    lb.agent.signal("HUP");
+    wait_until("the signal has warned", || warnings() == 2, || lb.agent.output());
+    succeeds(lb, "register -service=web -port=8082 -check=none -id=other");
+    wait_until("the file follows", || proxy.running().contains("8082"), || lb.agent.output());
+    assert!(!proxy.running().contains("flaky"));
+    assert!(villein(lb, "status").stdout.contains("has taken back its change"));
+}
+
+#[test]
+fn rate_limit_takes_nothing_back() {
+    let proxy = Proxy::new(249);
+    proxy.set_template("limited");
+    let report = proxy.reload("", 0);
+    assert_lists(&report, "warnings", "was skipped: the site limits its requests");
+    assert_eq!(report["verified"], json!([]));
 }
 
 #[test]

@@ -30,6 +30,16 @@ impl Oracle {
         for host in world.hosts.iter().filter(|host| !host.editions.unapplied.is_empty()) {
             self.unapplied(host)?;
         }
+        for host in &world.hosts {
+            let Some(number) = host.editions.held_back else { continue };
+            let [_, file, _] = host.editions_in_effect();
+            self.require(Rule::RefusedIsUnapplied, file != Some(number), || {
+                format!(
+                    "{} has held the template of edition {number} back, but its file has it",
+                    name(host.id)
+                )
+            })?;
+        }
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use villein_rpc::response::{Status, StatusFault};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::agents) enum Defect {
-    /// The next start would apply a change that was refused or taken back.
+    /// The disk holds a change that was refused or taken back.
     PendingChange,
     ShortCertificate,
     /// The frontend of a host in service answers no client, although a backend is healthy.
@@ -88,6 +88,7 @@ pub(in crate::agents) fn needs_operator(world: &SiteWorld<'_>, host: &SiteHost) 
     editions.on_disk.template != Template::Sound
         || editions.is_rejected
         || !editions.is_applied
+        || host.refusal_record().is_some()
         || host.certificate.is_short()
         || world.env.plan.holds_keys(host.id) && editions.on_disk.keys != all_keys(world, host)
 }

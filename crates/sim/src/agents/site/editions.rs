@@ -1,7 +1,7 @@
 //! The settings that the operator edits, and `villein reload`.
 //!
 //! Each edit makes a new *edition*. Its number is in a tag and in the frontend's template, so the rules can see what has taken
-//! effect. A start and SIGHUP apply the edition on disk without a preview.
+//! effect. A start and SIGHUP apply the edition on disk, but may hold its template back.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +14,7 @@ use crate::agents::planted::Fault;
 use crate::network::HostId;
 use villein_agent::io::preflight::{Preflight, Review, ReviewRequest};
 use villein_agent::io::{FileContents, Input, Signal};
+use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_rpc::Request;
 use villein_rpc::reload::{Reload, ReloadReport};
@@ -22,7 +23,7 @@ use villein_rpc::reload::{Reload, ReloadReport};
 pub(super) const TAG: &str = "edition";
 
 /// Time in which an agent that works applies the settings that it has read.
-const APPLYING: Duration = Duration::from_secs(1);
+const APPLYING: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::agents) struct Edition {
@@ -43,6 +44,10 @@ pub(in crate::agents) struct Editions {
     pub(in crate::agents) possible_keys: Vec<Keys>,
     /// Whether the last command has refused or taken back the edition on disk, and nothing has applied it since.
     pub(in crate::agents) is_rejected: bool,
+    /// The edition whose template a command has refused or taken back, so that no start may apply it.
+    pub(in crate::agents) held_back: Option<u64>,
+    /// The agent's record of refusals when the edition on disk was saved.
+    earlier_record: Option<Text>,
     pub(in crate::agents) command: Option<Command>,
     /// When the agent has last read its settings without a preview.
     read_at: Instant,
@@ -84,6 +89,9 @@ impl Editions {
     pub(super) fn on_read(&mut self, is_start: bool, now: Instant) {
         if is_start {
             self.possible_keys.clear();
+        } else {
+            // A signal judges the template again, and its harm may have ended.
+            self.held_back = None;
         }
         self.possible_keys.push(self.on_disk.keys);
         self.unapplied.remove(&self.on_disk.number);
@@ -118,6 +126,18 @@ impl SiteHost {
 
     pub(in crate::agents) fn announced_edition(&self) -> Option<u64> {
         self.agent.node().local_member().tags.get(TAG.as_bytes())?.to_string().parse().ok()
+    }
+
+    pub(in crate::agents) fn refusal_record(&self) -> Option<&Text> {
+        self.files.get(&format!("{}.refused", super::machine::SNAPSHOT))
+    }
+
+    /// A start cannot know of a refusal that has not reached the disk.
+    pub(super) fn forget_lost_refusal(&mut self) {
+        let record = self.refusal_record();
+        if record.is_none() || record == self.editions.earlier_record.as_ref() {
+            self.editions.held_back = None;
+        }
     }
 
     pub(super) fn write_template(&mut self) {
@@ -155,6 +175,8 @@ impl SiteWorld<'_> {
         host.editions.on_disk = edition;
         host.editions.is_rejected = false;
         host.editions.is_applied = false;
+        host.editions.held_back = None;
+        host.editions.earlier_record = host.refusal_record().cloned();
         host.write_template();
 
         let flags = Reload { is_forced: is_forced || self.has(Fault::AlwaysForced), ..Reload::default() };
@@ -240,6 +262,10 @@ impl SiteWorld<'_> {
         // Without a reply, the agent has ended, and may have applied the edition before.
         let may_have_applied = reply.is_none() || report.as_ref().is_some_and(|report| report.is_applied);
         let editions = &mut self.hosts[id.index()].editions;
+        let was_previewed = editions.unapplied.contains(&command.edition.number);
+        if was_previewed && !command.is_overtaken && report.as_ref().is_some_and(holds_template_back) {
+            editions.held_back = Some(command.edition.number);
+        }
         // Without a verdict, a file that fails may read its template again.
         if may_have_applied || report.is_none() {
             editions.unapplied.remove(&command.edition.number);
@@ -258,5 +284,14 @@ impl SiteWorld<'_> {
             self.post(id, Duration::ZERO, Input::Signal(Signal::Hangup));
         }
         Ended { host: id, command, report }
+    }
+}
+
+/// Whether the frontend's template was refused for its own harm, or was taken back with success.
+fn holds_template_back(report: &ReloadReport) -> bool {
+    if report.is_applied {
+        report.has_recovered && report.restored.iter().any(|path| *path == FRONTEND_FILE)
+    } else {
+        report.harm.iter().any(|harm| harm.subject == FRONTEND_FILE)
     }
 }

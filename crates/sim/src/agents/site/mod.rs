@@ -322,11 +322,10 @@ impl<'a> SiteWorld<'a> {
                 self.perform(id, action);
             }
             Action::Review(request) => self.review(id, request),
-            Action::Preflight(_) => self.preflight(id),
+            Action::Preflight(request) if request.given.is_none() => self.preflight(id),
             Action::LoadTls(files) => self.load_tls(id, files),
-            // A site has no users, so only a write can show that it is denied, and no file is public.
+            // A site has no users, so only a write can show that it is denied.
             Action::CheckWritable(_) => {}
-            Action::FindPublic(_) => self.post(id, Duration::ZERO, Input::Public(Vec::new())),
             Action::FindExposed(_) => self.post(id, Duration::ZERO, Input::Inspected(Box::default())),
             _ => self.perform(id, action),
         }
@@ -365,6 +364,7 @@ impl<'a> SiteWorld<'a> {
             host.files.retain(|name, _| !paths.iter().any(|path| path == name));
             host.events.clear();
         }
+        host.forget_lost_refusal();
         host.editions.on_read(true, self.now);
         self.env.truth.on_configured(host);
         if let Some(usage) = &mut self.env.usage {

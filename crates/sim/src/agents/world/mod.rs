@@ -21,9 +21,12 @@ use crate::seed::Seed;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
+use std::path::Path;
 use villein_agent::Agent;
+use villein_agent::io::preflight::{Preflight, StoredRefusal};
 use villein_agent::io::{
-    Action, ChildId, ChildStatus, Clock, Conn, ConnEvent, Contents, FileOp, Input, Outbox, Socket, SyncTarget,
+    Action, ChildId, ChildStatus, Clock, Conn, ConnEvent, Contents, FileContents, FileOp, Input, Outbox,
+    Socket, SyncTarget,
 };
 use villein_core::rng::Rng;
 use villein_core::text::Text;
@@ -423,6 +426,11 @@ impl<E: Environment> World<E> {
         if matches!(input, Input::Started) && has_log() {
             self.give(id, Input::StoreLogFound);
         }
+        if matches!(input, Input::Started)
+            && let Some(found) = self.stored_refusal(id)
+        {
+            self.give(id, Input::RefusalFound(found.into()));
+        }
         let (clock, mut out) = (self.clock(id), Outbox::new());
         let Host { agent, exit: None, run, .. } = &mut self.hosts[id.index()] else { return };
         run.busy = (clock.now, if run.busy.0 == clock.now { run.busy.1 + 1 } else { 0 });
@@ -439,6 +447,17 @@ impl<E: Environment> World<E> {
         if self.hosts[id.index()].exit.is_some() {
             self.schedule_tick(id);
         }
+    }
+
+    fn stored_refusal(&self, id: HostId) -> Option<StoredRefusal> {
+        let host = &self.hosts[id.index()];
+        let read = |path: &Path| Some(FileContents(host.files.get(&path.display().to_string())?.to_vec()));
+        let file = read(&host.agent.refusal_file()?)?;
+
+        let templates = host.agent.templates();
+        let templates =
+            templates.filter_map(|path| Some((path.display().to_string().into_bytes(), read(path)?)));
+        Some(StoredRefusal { file, templates: templates.collect() })
     }
 
     /// Suspends the agent of a host.
@@ -492,6 +511,12 @@ impl<E: Environment> World<E> {
                 let delay = self.quick();
                 self.post(host, delay, Input::Rendered { id, output: job.run() });
             }
+            Action::Preflight(request) => {
+                let preflight =
+                    Preflight { files: request.given.clone().unwrap_or_default(), ..Preflight::default() };
+                self.post(host, Duration::ZERO, Input::Preflighted(Ok(preflight).into()));
+            }
+            Action::FindPublic(_) => self.post(host, Duration::ZERO, Input::Public(Vec::new())),
             Action::Review(_) => self.post(host, Duration::ZERO, Input::Reviewed(Box::default())),
             // No container mounts a file.
             Action::Observe { id, .. } => {
