@@ -31,7 +31,7 @@ fn main() -> Result<(), String> {
     let members: Vec<Host> = (0..MEMBERS).map(host).collect();
     let text = "{% for host in members %}\n    server {{ host.name | word }} {{ host.addr }}:\
                 {{ host.tags.get('port', '80') | word }} check\n{% endfor %}\n";
-    let template = Template { name: "haproxy.cfg.j2".to_owned(), text: text.to_owned() };
+    let template = Template::new("haproxy.cfg.j2", text);
     let forms = [
         ("hosts", Form::Hosts { domain: Some("lan".to_owned()) }),
         ("prometheus", Form::Prometheus { port: 9100 }),

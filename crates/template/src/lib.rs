@@ -8,7 +8,7 @@
 //! ```
 //! use villein_template::{Template, context};
 //!
-//! let mut template = Template::compile("{{ ports | select('>', 80) | to_json }}").unwrap();
+//! let template = Template::compile("{{ ports | select('>', 80) | to_json }}").unwrap();
 //! let filled = template.fill(&context! { ports => ["70", "443"] }, 1000).unwrap();
 //! assert_eq!(filled.text, r#"["443"]"#);
 //! ```
@@ -22,6 +22,7 @@ mod fault;
 mod filters;
 mod foreign;
 mod header;
+mod lazy;
 mod limits;
 mod lists;
 mod methods;
@@ -31,6 +32,7 @@ mod rewrite;
 mod run;
 mod values;
 
+pub use self::lazy::{Field, Record, lazy};
 pub use self::lists::recorded_lists;
 pub use self::reads::{Names, Reads, recorded_variables};
 pub use self::values::{FUNCTIONS, Lookup, Values, cleaned, reads_values};
@@ -98,9 +100,11 @@ impl Template {
 
     /// Fills the template in with the entries of the map `values`, in at most `steps` steps of the engine.
     /// Operators and filters may do work in proportion to `steps`.
-    pub fn fill(&mut self, values: &Value, steps: u64) -> Result<Filled, Fault> {
-        self.environment.set_fuel(Some(steps));
-        let template = self.environment.get_template(NAME).expect("it was added");
+    pub fn fill(&self, values: &Value, steps: u64) -> Result<Filled, Fault> {
+        // The copy shares the compiled template and the filters.
+        let mut environment = self.environment.clone();
+        environment.set_fuel(Some(steps));
+        let template = environment.get_template(NAME).expect("it was added");
         let done = template.render_captured(values).map_err(|error| {
             Fault::of(&error, &self.source, error.range().map(|range| self.rewritten.origin(range)))
         })?;

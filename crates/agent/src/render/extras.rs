@@ -128,9 +128,3 @@ impl Extras {
         }
     }
 }
-
-/// Whether a template reads values of the store.
-pub fn reads_values(template: &template::Template) -> bool {
-    template.text.contains("kv")
-        && template.compile().is_ok_and(|compiled| villein_template::reads_values(&compiled))
-}

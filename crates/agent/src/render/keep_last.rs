@@ -108,7 +108,7 @@ mod tests {
         let members: Vec<Member> = members.iter().enumerate().map(member).collect();
         let filter = MemberFilter { status: "alive".into(), ..MemberFilter::default() };
         let choice = Choice::new(&filter, service.map(Into::into).as_ref()).expect("it is valid");
-        let form = Form::Template(Template { name: "t".to_owned(), text: text.to_owned() });
+        let form = Form::Template(Template::new("t", text));
         let mut chosen = crate::render::tests::chosen(&choice, &form, &members);
         let services = Services::of_records(&members, &Lists::default());
         let kept = instances(&Names::all(), &choice, &form, &chosen, &members, &services);

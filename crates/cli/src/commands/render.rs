@@ -17,7 +17,7 @@ use villein_agent::cx::child::timeout::failure;
 use villein_agent::features::files::round::{Answer, Change, Round, Step};
 use villein_agent::io::ChildStatus;
 use villein_agent::model::host::Host;
-use villein_agent::render::extras::{Extras, Lookup, Values, reads_values};
+use villein_agent::render::extras::{Extras, Lookup, Values};
 use villein_agent::render::selector::{Choice, choose, omit_expelled};
 use villein_agent::render::template::Template;
 use villein_agent::render::{Form, OWN_PORT};
@@ -49,7 +49,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         status => status.into(),
     };
     let filter = MemberFilter { tags: tag_filter(&args.tags)?, status, name: args.name.clone() };
-    let has_values = matches!(&form, Form::Template(template) if reads_values(template));
+    let has_values = matches!(&form, Form::Template(template) if template.reads_values());
     let mut client = if has_values { connect(&args.rpc) } else { connect_without_secrets(&args.rpc) }?;
     let choice = |service| {
         Choice::new(&filter, service)

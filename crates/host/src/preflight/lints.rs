@@ -23,7 +23,6 @@ use villein_agent::config::origins::Origins;
 use villein_agent::config::raw::RawFile;
 use villein_agent::io::ConfigFile;
 use villein_agent::limits::REMARKS;
-use villein_agent::render::extras::reads_values;
 use villein_agent::render::template::Template;
 use villein_core::text::Text;
 
@@ -102,7 +101,7 @@ fn exposes_values(spec: &RawFile) -> Option<Flaw> {
         spec.template.as_ref().and_then(|path| Template::read(path, &files::read_existing(path).ok()?).ok());
     let reason = format!("{} gets values of the store, and every user can read it", path.display());
     let remedy = "set \"mode\": \"0600\", or \"0644\" if the values are not secret";
-    (spec.key.is_some() || reads_values(&template?)).then(|| Flaw::new(reason, remedy))
+    (spec.key.is_some() || template?.reads_values()).then(|| Flaw::new(reason, remedy))
 }
 
 /// Judges the programs of a command, unless a mistake in its text explains why they are not found.

@@ -84,7 +84,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn filtered(value: &str, filter: &str) -> Option<String> {
-        let mut template = Template::compile(&format!("{{{{ value | {filter} }}}}")).expect("it is valid");
+        let template = Template::compile(&format!("{{{{ value | {filter} }}}}")).expect("it is valid");
         template.fill(&context! { value }, 1000).ok().map(|filled| filled.text)
     }
 

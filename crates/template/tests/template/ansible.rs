@@ -10,7 +10,7 @@ fn templates_render_expected_text() {
     let values = Value::from_serialize(values);
     let cases = SMALL.iter().map(|&(text, expected)| (text.to_owned(), expected.to_owned())).chain(whole());
     let wrong = cases.filter_map(|(text, expected)| {
-        let filled = Template::compile(&text).and_then(|mut template| template.fill(&values, 100_000));
+        let filled = Template::compile(&text).and_then(|template| template.fill(&values, 100_000));
         let filled = filled.map_or_else(|fault| fault.to_string(), |filled| filled.text);
         (filled != expected).then(|| format!("{text}\ngives\n{filled}\nand not\n{expected}\n\n"))
     });

@@ -8,7 +8,7 @@ use villein_template::{Template, context};
 fn rendered(text: &str) -> String {
     let values =
         context! { m => context! { name => "web1", tags => context! { weight => "70", port => "http" } } };
-    let filled = Template::compile(text).and_then(|mut template| {
+    let filled = Template::compile(text).and_then(|template| {
         let filled = template.fill(&values, 100_000)?;
         Ok([&[filled.text][..], &filled.remarks, template.remarks()].concat().join(" ! "))
     });
@@ -212,7 +212,7 @@ proptest! {
         let text = String::from_iter(text);
         let values: serde_json::Value = serde_json::from_str(include_str!("../ansible/values.json")).expect("it is JSON");
         let values = context! { members => values["members"], ansible_managed => "" };
-        if let Err(fault) = Template::compile(&text).and_then(|mut template| template.fill(&values, 10_000)) {
+        if let Err(fault) = Template::compile(&text).and_then(|template| template.fill(&values, 10_000)) {
             prop_assert!((1..=text.lines().count() + 1).contains(&fault.line), "{}", fault);
             prop_assert!(text.contains(&fault.part), "{}", fault);
         }

@@ -28,7 +28,6 @@ use crate::model::contact::StaleReason;
 use crate::model::host::Distances;
 use crate::model::records::of_member;
 use crate::model::service::{Provider, ServiceName, Services, changes};
-use crate::render::extras::reads_values;
 use crate::render::given_templates::GivenTemplate;
 use crate::render::template::Template;
 use crate::render::{Form, hosts};
@@ -280,7 +279,7 @@ impl GeneratedFile {
 
     pub(super) fn adopt_template(&mut self, GivenTemplate { template, is_pinned }: GivenTemplate) {
         if self.template.as_ref() != Some(&template) {
-            self.lookups = reads_values(&template).then(|| Lookups::new(&template));
+            self.lookups = template.reads_values().then(|| Lookups::new(&template));
             self.named_services = template.named_services();
         }
         self.template = Some(template);

@@ -11,11 +11,7 @@ use villein_template::{Cause, Fault, Filled, Template};
 pub(super) type Outcome = (Filled, Vec<(usize, Fault)>);
 
 /// Renders a template with all members that cause no error.
-pub(super) fn fill(
-    template: &mut Template,
-    members: &[Seen<'_>],
-    scope: &Scope<'_>,
-) -> Result<Outcome, Fault> {
+pub(super) fn fill(template: &Template, members: &[Seen<'_>], scope: &Scope<'_>) -> Result<Outcome, Fault> {
     match template.fill(&values(members.to_vec(), scope), TEMPLATE_STEPS) {
         Ok(filled) => Ok((filled, Vec::new())),
         Err(fault) if members.len() < 2 || !may_be_of_a_member(&fault) => Err(fault),
@@ -45,7 +41,7 @@ fn may_be_of_a_member(fault: &Fault) -> bool {
 }
 
 struct Search<'a> {
-    template: &'a mut Template,
+    template: &'a Template,
     members: &'a [Seen<'a>],
     scope: &'a Scope<'a>,
     /// Attempts with several members that are left.
@@ -58,7 +54,7 @@ struct Search<'a> {
 
 impl Search<'_> {
     /// Renders the template with the members at these places. `None` if the search must end.
-    fn fill(&mut self, places: &[usize], steps: u64) -> Option<Result<Filled, Fault>> {
+    fn fill(&self, places: &[usize], steps: u64) -> Option<Result<Filled, Fault>> {
         let members = places.iter().map(|&place| self.members[place].clone()).collect();
         Some(self.template.fill(&values(members, self.scope), steps))
             .filter(|result| result.as_ref().err().is_none_or(may_be_of_a_member))

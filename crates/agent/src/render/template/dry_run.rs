@@ -2,7 +2,8 @@
 //!
 //! Invariant: nothing is reported as an error if it could work with the real members.
 
-use super::{KEYS, List, Scope, Template, VARIABLES, member, values};
+use super::entries::member;
+use super::{KEYS, List, Scope, Template, VARIABLES, values};
 use crate::limits::TEMPLATE_STEPS;
 use crate::model::host::Host;
 use crate::render::record::set_identity;
@@ -26,14 +27,14 @@ pub fn rehearse(template: &Template) -> Result<(), String> {
 
 /// The same, with warnings about a template that may still work.
 pub fn review(template: &Template) -> Result<Vec<String>, String> {
-    let mut compiled = match template.compile() {
+    let compiled = match template.compiled() {
         Err(why) if template.is_empty() => return Ok(vec![why]),
         compiled => compiled?,
     };
     if let Some(fault) = compiled.undefined(&VARIABLES) {
         return Err(template.describe(&fault));
     }
-    let mut remarks = template.warnings(&compiled, &BTreeSet::new());
+    let mut remarks = template.warnings(compiled, &BTreeSet::new());
     let lookups = Arc::new(Values::default());
     match compiled.fill(&made_up_values(&made_up_scope(&lookups)), TEMPLATE_STEPS) {
         Ok(_) | Err(Fault { cause: Cause::Value, .. })
@@ -54,9 +55,9 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
 
 /// The warning for an entry with `loaded`, if its template cannot make the program answer with the revision.
 pub fn unused_revision(template: &Template) -> Option<String> {
-    let mut compiled = template.compile().ok()?;
+    let compiled = template.compiled().ok()?;
     let (revision, reads) = (Revision(0x0123_4567_89ab_cdef), Arc::<Reads>::default());
-    let mut render = |revision| {
+    let render = |revision| {
         let scope =
             Scope { revision: Some(revision), reads: reads.clone(), ..made_up_scope(&Arc::default()) };
         compiled.fill(&made_up_values(&scope), TEMPLATE_STEPS).ok().map(|filled| filled.text)
@@ -106,7 +107,7 @@ fn made_up(number: u8, is_instance: bool) -> Value {
     if is_instance {
         set_identity(&mut host.member.tags, "web", "web");
     }
-    member(&host, &Value::from_object(EveryTag))
+    member(&host, Value::from_object(EveryTag))
 }
 
 /// Tags of a member that has all of them.
@@ -144,7 +145,7 @@ mod tests {
                 false,
             ),
         ] {
-            let template = Template { name: "t".to_owned(), text: text.to_owned() };
+            let template = Template::new("t", text);
             assert_eq!(unused_revision(&template).is_none(), is_used, "{text}");
         }
     }

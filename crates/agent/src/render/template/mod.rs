@@ -1,23 +1,26 @@
 //! An operator's template: how its file is read, what it sees of the members, and which members it gets.
 //!
 //! The language is that of [`villein_template`]. A template sees only the members and the agent's own member, so the
-//! same members make the same file. Invariant: its work is bounded, because the agent waits for it.
+//! same members make the same file. Invariant: its work is bounded, because files and drains wait for it.
 
 mod blame;
 mod dry_run;
+mod entries;
 
 pub use self::dry_run::{rehearse, review, unused_revision};
 pub use villein_template::shell_word;
 
+use self::entries::{seen, with_health};
 use super::Contents;
 use super::extras::{AnyInstance, Extras};
-use super::record::{identity, is_identity};
+use super::record::identity;
 use super::revision::{self, Revision};
 use crate::model::host::Host;
-use crate::model::service::{self, Health, SERVICES, ServiceName};
+use crate::model::service::{self, Health, ServiceName};
 use crate::text::suggest::nearest;
 use crate::text::{encoding, escape};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use villein_template::{
@@ -46,16 +49,25 @@ const SERVICE_LISTS: [&str; 3] = ["services", "all_services", ALL_INSTANCES];
 /// Keys of a member.
 const KEYS: [&str; 6] = ["name", "addr", "port", "tags", "status", "rtt_ms"];
 
-/// An operator's template.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// An operator's template. It is compiled once, and its clones share the result.
+#[derive(Clone)]
 pub struct Template {
     /// Name of its file, for messages.
     pub name: String,
     /// Its text.
     pub text: String,
+    compiled: Arc<Result<villein_template::Template, Fault>>,
+    reads_values: bool,
 }
 
 impl Template {
+    /// Compiles a text. A fault in it is reported by each use.
+    pub fn new(name: &str, text: &str) -> Template {
+        let compiled = villein_template::Template::compile(text);
+        let reads_values = text.contains("kv") && compiled.as_ref().is_ok_and(villein_template::reads_values);
+        Template { name: name.to_owned(), text: text.to_owned(), compiled: Arc::new(compiled), reads_values }
+    }
+
     /// Reads the contents of the file at `path`: UTF-8, or UTF-16 with a byte-order mark.
     pub fn read(path: &Path, bytes: &[u8]) -> Result<Template, String> {
         let (name, bytes) = (path.display().to_string(), encoding::utf8(bytes));
@@ -64,12 +76,17 @@ impl Template {
         }
 
         match str::from_utf8(&bytes) {
-            Ok(text) => Ok(Template { name, text: text.to_owned() }),
+            Ok(text) => Ok(Template::new(&name, text)),
             Err(error) => {
                 let line = bytes[..error.valid_up_to()].split(|&byte| byte == b'\n').count();
                 Err(format!("{name}: has invalid UTF-8 on line {line}: save it as UTF-8"))
             }
         }
+    }
+
+    /// Whether it reads values of the store, in any branch.
+    pub fn reads_values(&self) -> bool {
+        self.reads_values
     }
 
     /// Whether it may list any service.
@@ -91,7 +108,7 @@ impl Template {
 
     /// The services that its text names, as in `services.web`, in lower case.
     pub(crate) fn named_services(&self) -> BTreeSet<String> {
-        let Ok(compiled) = self.compile() else { return BTreeSet::new() };
+        let Ok(compiled) = self.compiled() else { return BTreeSet::new() };
         let keys = SERVICE_LISTS.iter().flat_map(|variable| compiled.keys_of(variable));
         keys.map(|(name, _)| name.to_ascii_lowercase()).collect()
     }
@@ -101,13 +118,13 @@ impl Template {
         self.text.trim().is_empty()
     }
 
-    pub(super) fn compile(&self) -> Result<villein_template::Template, String> {
+    fn compiled(&self) -> Result<&villein_template::Template, String> {
         if self.is_empty() {
             return Err(self.warning(
                 "is empty, possibly after a failed copy: restore it, or write {# empty #} to generate an empty file",
             ));
         }
-        villein_template::Template::compile(&self.text).map_err(|fault| self.describe(&fault))
+        (*self.compiled).as_ref().map_err(|fault| self.describe(fault))
     }
 
     /// Warnings about the text that hold for any members with these services.
@@ -138,6 +155,26 @@ impl Template {
     }
 }
 
+impl Default for Template {
+    fn default() -> Template {
+        Template::new("", "")
+    }
+}
+
+impl PartialEq for Template {
+    fn eq(&self, other: &Template) -> bool {
+        self.name == other.name && self.text == other.text
+    }
+}
+
+impl Eq for Template {}
+
+impl fmt::Debug for Template {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Template").field("name", &self.name).field("text", &self.text).finish_non_exhaustive()
+    }
+}
+
 /// The variable or key for a misspelt one, or for one of Ansible or Consul, at the beginning of an expression.
 fn suggest(expression: &str) -> Option<&'static str> {
     let path = expression.split([' ', '|', '(']).next()?;
@@ -162,32 +199,6 @@ fn suggest(expression: &str) -> Option<&'static str> {
             _ => nearest(key, &KEYS).filter(|meant| *meant != key)?,
         },
     })
-}
-
-/// A member as templates see it.
-fn seen(host: &Host) -> Value {
-    // With this tag a file that lists all tags would change with the state of every service.
-    let tags = host.member.tags.iter().filter(|(name, _)| **name != *SERVICES && !is_identity(name));
-    member(host, &tags.map(|(name, value)| (name.to_string(), value.to_string())).collect())
-}
-
-fn member(host: &Host, tags: &Value) -> Value {
-    let (addr, status) = (host.ip().map(|ip| ip.to_string()), host.member.status.to_string());
-    let (name, port, rtt_ms) = (host.name(), host.member.port, host.rtt_ms);
-    let Some((service, id)) = identity(&host.member.tags) else {
-        return context! { name, addr, port, tags, status, rtt_ms };
-    };
-    // Load balancers need a name for each server. No ID has a colon.
-    let unique = if id == service { name.clone() } else { format!("{name}:{id}") };
-    context! { name => unique, addr, port, tags, status, rtt_ms, host => name, id }
-}
-
-/// An entry of `all_instances`.
-fn with_health(instance: &Value, addr: &str, port: u16, health: Health) -> Value {
-    let [name, tags, status, host, id] =
-        ["name", "tags", "status", "host", "id"].map(|key| instance.get_attr(key).unwrap_or_default());
-    let (port, healthy, health) = ((port > 0).then_some(port), health.gets_traffic(), health.word());
-    context! { name, addr, port, tags, status, host, id, healthy, health }
 }
 
 /// One list of a template.
@@ -240,19 +251,23 @@ impl<'a> Scope<'a> {
 
 /// The variables of a template.
 fn values(hosts: Vec<Seen<'_>>, scope: &Scope<'_>) -> Value {
-    let (mut members, mut services) = (Vec::new(), BTreeMap::<String, Vec<Value>>::new());
-    let mut instances = BTreeMap::<String, Vec<Value>>::new();
+    let mut members = Vec::new();
+    let mut services = BTreeMap::<&str, Vec<Value>>::new();
+    let mut instances = BTreeMap::<&str, Vec<Value>>::new();
     for (list, host) in hosts {
         match list {
             List::Members => members.push(host),
-            List::Service(name) => services.entry(name.to_owned()).or_default().push(host),
-            List::AllInstances(name) => instances.entry(name.to_owned()).or_default().push(host),
+            List::Service(name) => services.entry(name).or_default().push(host),
+            List::AllInstances(name) => instances.entry(name).or_default().push(host),
         }
     }
+    let [services, instances]: [BTreeMap<String, Vec<Value>>; 2] = [services, instances]
+        .map(|lists| lists.into_iter().map(|(name, list)| (name.to_owned(), list)).collect());
+
     let unknown = scope.unknown.iter().zip([Health::Healthy, Health::Drained]);
     let all_instances = recorded_lists(
         instances,
-        unknown.map(|(one, health)| with_health(one, "192.0.2.1", 80, health)).collect(),
+        unknown.map(|(one, health)| with_health(one.clone(), "192.0.2.1", 80, health)).collect(),
         scope.reads.clone(),
     );
     let mut all: BTreeMap<_, _> = scope.offered.iter().map(|&name| (name.to_owned(), Vec::new())).collect();
@@ -278,7 +293,7 @@ pub(super) fn render_with(
     extras: &Extras,
     me: &Host,
 ) -> Result<Contents, String> {
-    let mut compiled = template.compile()?;
+    let compiled = template.compiled()?;
     let mut lists = BTreeMap::<_, Vec<&Host>>::new();
     for (name, host) in services {
         ServiceName(name.as_str()).entry(&mut lists).push(host);
@@ -307,7 +322,7 @@ pub(super) fn render_with(
         .partition(|((_, host), _)| host.has_control_characters() || host.ip().is_none());
     let (kept, all): (Vec<_>, Vec<Seen<'_>>) =
         kept.into_iter().map(|(entry, value)| (entry, (entry.0, value))).unzip();
-    let (filled, failed) = fill(template, &mut compiled, &all, (&scope, extras))?;
+    let (filled, failed) = fill(template, compiled, &all, (&scope, extras))?;
     let mut lengths = BTreeMap::<List<'_>, usize>::new();
     for (list, _) in &all {
         *lengths.entry(*list).or_default() += 1;
@@ -333,7 +348,7 @@ pub(super) fn render_with(
             .remarks
             .iter()
             .map(|text| template.warning(text))
-            .chain(template.warnings(&compiled, &scope.offered))
+            .chain(template.warnings(compiled, &scope.offered))
             .collect(),
         bytes: filled.text.into_bytes(),
     })
@@ -341,7 +356,7 @@ pub(super) fn render_with(
 
 fn fill(
     template: &Template,
-    compiled: &mut villein_template::Template,
+    compiled: &villein_template::Template,
     hosts: &[Seen<'_>],
     (scope, extras): (&Scope<'_>, &Extras),
 ) -> Result<blame::Outcome, String> {
@@ -384,7 +399,7 @@ fn all_instances(all: &[AnyInstance]) -> impl Iterator<Item = ((List<'_>, &Host)
     }
     lists.into_iter().flat_map(|(name, all)| {
         all.into_iter().map(move |AnyInstance { host, address, health, .. }| {
-            ((List::AllInstances(name.0), host), with_health(&seen(host), address, host.member.port, *health))
+            ((List::AllInstances(name.0), host), with_health(seen(host), address, host.member.port, *health))
         })
     })
 }
@@ -403,6 +418,7 @@ fn about((list, host): (List<'_>, &Host), why: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::service::SERVICES;
     use crate::model::tags::UNAVAILABLE_TAG;
     use crate::render::Form;
     use crate::render::selector::Choice;
@@ -411,7 +427,7 @@ mod tests {
     use villein_rpc::request::MemberFilter;
 
     fn filled(text: &str, members: &[Host]) -> Result<String, String> {
-        let template = Template { name: "x.j2".to_owned(), text: text.to_owned() };
+        let template = Template::new("x.j2", text);
         let me = host("me", "10.0.0.9", &[("role", "lb")]);
         let contents = render(&template, members, &me)?;
         Ok(String::from_utf8(contents.bytes).expect("templates make text"))
@@ -449,7 +465,7 @@ mod tests {
             let why = filled(text, &members).expect_err(text);
             assert!(why.contains(told), "{why}");
         }
-        let rehearsed = |text: &str| rehearse(&Template { name: "t".to_owned(), text: text.to_owned() });
+        let rehearsed = |text: &str| rehearse(&Template::new("t", text));
         let sound = "{{ members[1].tags.port | int + 1 }}{{ self.tags.get('x', 'y') }}{% for t in self.tags %}{% endfor %}";
         assert_eq!(rehearsed(sound), Ok(()));
         let looks = "{{ (members | selectattr('name', 'equalto', 'b') | list)[0].addr }}";
@@ -549,10 +565,10 @@ mod tests {
     #[test]
     fn an_underscore_is_a_mistake_if_only_the_name_with_a_hyphen_exists() {
         let template = template("{{ services.a_b | length }}");
-        let compiled = template.compile().expect("it is valid");
+        let compiled = template.compiled().expect("it is valid");
         for (offered, count) in [(&["a-b"][..], 1), (&["a-b", "a_b"], 0), (&[], 0)] {
             assert_eq!(
-                template.warnings(&compiled, &offered.iter().copied().collect()).len(),
+                template.warnings(compiled, &offered.iter().copied().collect()).len(),
                 count,
                 "{offered:?}"
             );

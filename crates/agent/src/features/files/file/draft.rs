@@ -15,7 +15,6 @@ use crate::features::files::lookups::{Lack, Lookups};
 use crate::features::files::report::HoldReason;
 use crate::io::render::RenderOutput;
 use crate::render::Form;
-use crate::render::extras::reads_values;
 use crate::render::revision::Revision;
 use crate::render::template::Template;
 
@@ -36,7 +35,7 @@ impl GeneratedFile {
         copy.distances = self.distances.clone();
         copy.template.clone_from(&self.template);
         copy.program.installed.clone_from(&self.program.installed);
-        if let Some(template) = self.template.as_ref().filter(|template| reads_values(template)) {
+        if let Some(template) = self.template.as_ref().filter(|template| template.reads_values()) {
             copy.lookups = Some(Lookups::new(template));
         }
         copy
