@@ -275,6 +275,8 @@ pub(crate) enum ListPart {
     Retired(Vec<Marker>),
     /// Whether a check of the host has a warning.
     HostWarning(bool),
+    /// The markers of the instances with `may_fail`.
+    MayFail(Vec<Marker>),
 }
 
 /// Settings that SIGHUP has read. They take two steps if the verdict on their lists is slow.

@@ -27,6 +27,7 @@ const NOTIFIER: &[u8] = b"~problem:";
 const HTTPS: &[u8] = b"~https:";
 const ENCRYPTED: &[u8] = b"~encrypted:";
 const WARNING: &[u8] = b"~warning:";
+const MAY_FAIL: &[u8] = b"~may-fail:";
 
 /// The tag with the addresses of a duty.
 const IPS: &[u8] = b"ips";
@@ -57,6 +58,8 @@ pub(crate) enum Marker {
     EncryptedPrefix(Text),
     /// One of its host checks has a warning.
     HostWarning,
+    /// Its instance with this label has `may_fail`: its check selects a role.
+    MayFail(Text),
     /// This service has no instance on purpose.
     Retired { service: String, why: Retirement },
 }
@@ -128,6 +131,7 @@ impl Marker {
             Marker::Https(port) => [HTTPS, port.to_string().as_bytes()].concat(),
             Marker::EncryptedPrefix(prefix) => [ENCRYPTED, prefix].concat(),
             Marker::HostWarning => WARNING.to_vec(),
+            Marker::MayFail(instance) => [MAY_FAIL, instance].concat(),
             Marker::Retired { service, .. } => [MARK, service.as_bytes()].concat(),
         }
     }
@@ -157,6 +161,7 @@ impl Marker {
             HTTPS => text(rest)?.parse().ok().map(Marker::Https),
             ENCRYPTED => Some(Marker::EncryptedPrefix(rest.into())),
             WARNING if rest.is_empty() => Some(Marker::HostWarning),
+            MAY_FAIL => Some(Marker::MayFail(rest.into())),
             _ => None,
         }
     }
@@ -206,6 +211,7 @@ pub fn verify_round_trip(bytes: &[u8]) {
         HTTPS,
         ENCRYPTED,
         WARNING,
+        MAY_FAIL,
     ] {
         let id = [prefix, bytes].concat().into();
         let entry = Instance {
@@ -246,6 +252,7 @@ mod tests {
             any::<u64>().prop_map(|hash| Marker::Notifier(Group(hash))),
             any::<u16>().prop_map(Marker::Https),
             Just(Marker::HostWarning),
+            name().prop_map(Marker::MayFail),
             ("[a-z]{1,8}", why).prop_map(|(service, why)| Marker::Retired { service, why }),
         ]
     }

@@ -20,6 +20,8 @@ pub(crate) struct OwnList {
     of_standbys: Vec<Marker>,
     /// Those of the services that were removed on purpose.
     retired: Vec<Marker>,
+    /// Those of the instances with `may_fail`.
+    may_fail: Vec<Marker>,
     /// Whether a check of the host has a warning.
     has_warning: bool,
     /// The list that the catalog has.
@@ -35,6 +37,7 @@ impl OwnList {
             ListPart::Instances(list) => self.instances = Some(list),
             ListPart::Standbys(markers) => self.of_standbys = markers,
             ListPart::Retired(markers) => self.retired = markers,
+            ListPart::MayFail(markers) => self.may_fail = markers,
             ListPart::HostWarning(has_warning) => self.has_warning = has_warning,
         }
 
@@ -98,6 +101,7 @@ impl OwnList {
             markers.push(Marker::Addresses { duty: duty.name.clone(), ips });
         }
 
+        markers.extend(self.may_fail.iter().cloned());
         markers.extend(settings.encrypted_prefixes.announced().cloned().map(Marker::EncryptedPrefix));
         markers.extend(self.has_warning.then_some(Marker::HostWarning));
         markers.extend(self.retired.iter().filter(|marker| !is_offered_again(marker, instances)).cloned());

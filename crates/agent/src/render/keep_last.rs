@@ -3,7 +3,8 @@
 //! When all checks fail together, the checks or something behind the service are the likelier cause, and a load balancer
 //! without servers is a certain outage. Nothing is remembered, so the result is the same after a restart and on every host.
 //!
-//! Invariant: an instance that is drained, or whose host has left or shuts down, is never kept.
+//! Invariant: an instance that is drained, or whose host has left or shuts down, is never kept. Nor is one with `may_fail`:
+//! its failure is an answer, as when a replica says that it is not the primary.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +52,7 @@ pub(crate) fn instances(
         if !(is_alive(member) || has_failed) || !is_out_only_for_checks(member) {
             continue;
         }
-        let unserved = services.on(&member.name).filter(|one| is_down(one.service().0));
+        let unserved = services.on(&member.name).filter(|one| is_down(one.service().0) && !one.may_fail());
         for mut one in unserved.map(Instance::endpoint) {
             if matches!(one.service.state, State::Well | State::Ill) {
                 one.service.state = State::Well;

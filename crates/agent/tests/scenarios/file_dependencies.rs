@@ -3,6 +3,7 @@
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, assert_has, kill, problems};
 use serde_json::{Value, json};
+use villein_agent::io::{ConfigFile, Input};
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::request::{Drain, DrainService, Heed};
@@ -182,4 +183,27 @@ fn a_drain_during_a_render_waits_for_the_next_one_despite_unrelated_changes() {
     let answer = String::from_utf8_lossy(&answer);
     assert!(!answer.is_empty() && !answer.contains("/out"), "{answer}");
     assert!(cluster.hosts[0].renders <= 3, "{}", cluster.hosts[0].renders);
+}
+
+#[test]
+fn keep_last_skips_the_instances_with_may_fail() {
+    let template = "{{ services.web | map(attribute='name') | join }}";
+    let mut cluster = site(json!({"template": "/t", "keep_last": true}), template);
+    let mut configure = |at: usize, services: Value| {
+        let config = json!({"node_name": format!("h{}", at + 1), "services": services});
+        let file = ConfigFile { path: "c.json".to_owned(), bytes: config.to_string().into() };
+        cluster.give(at, Input::ConfigRead(Ok(vec![file].into())));
+        cluster.pass(SECOND * 20);
+        cluster.hosts[0].file("/out").to_owned()
+    };
+
+    // Nothing listens on these ports.
+    let plain = json!({"name": "web", "port": 81});
+    let replica = json!({"name": "web", "port": 81, "may_fail": true});
+    let named = json!({"name": "web", "id": "b", "port": 82});
+    assert_eq!(configure(1, json!([plain])), "h3");
+    assert_eq!(configure(2, json!([plain, named])), "h2h3h3:b");
+    assert_eq!(configure(2, json!([replica, named])), "h2h3:b");
+    assert_eq!(configure(1, json!([replica])), "h3:b");
+    assert_eq!(configure(1, json!([plain])), "h2h3:b");
 }

@@ -8,6 +8,7 @@ use super::job::Snapshot;
 use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
 use crate::model::host::Host;
+use crate::model::marker::Marker;
 use crate::model::records::{of_member, status};
 use crate::model::service::{Provider, SERVICES, Services};
 use crate::model::{https, out_of_service};
@@ -107,6 +108,9 @@ impl Dependencies {
         if old != new || !is_same_host && !new.is_empty() || self.changes_scheme(states) {
             return true;
         }
+        if rule.keep_last && !new.is_empty() && changes_may_fail(states) {
+            return true;
+        }
         if members[0] == members[1] {
             return false;
         }
@@ -189,6 +193,15 @@ impl Dependencies {
         }
         Visible { record, has_control_characters }
     }
+}
+
+/// Whether an instance of the host has gained or lost `may_fail`.
+fn changes_may_fail(states: [Option<&Provider>; 2]) -> bool {
+    let [before, now] = states.map(|host| {
+        let markers = host.and_then(Provider::list).into_iter().flat_map(|list| Marker::all_in(list));
+        markers.filter(|marker| matches!(marker, Marker::MayFail(_)))
+    });
+    before.ne(now)
 }
 
 /// Whether two states of a host differ in nothing but their instances.

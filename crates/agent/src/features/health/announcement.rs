@@ -6,6 +6,7 @@ use super::Health;
 use super::report::Excess;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ListPart};
+use crate::model::marker::Marker;
 use crate::model::out_of_service;
 use crate::model::service::check_state::Status;
 use crate::model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
@@ -20,6 +21,7 @@ impl Health {
     pub(super) fn publish_list(&mut self, cx: &mut Cx<'_>) {
         self.publish_checks(cx);
         self.publish_warning(cx);
+        self.publish_may_fail(cx);
         let (tags, protocol) = (cx.node.local_member().tags, cx.settings.node.protocol);
         let mut in_tag = self.services.for_tag();
         in_tag.truncate(self.fitted(&tags, protocol).services);
@@ -67,6 +69,16 @@ impl Health {
         let has_warning = self.checks.registered().any(|check| check.status() == Status::Warning);
         if std::mem::replace(&mut self.has_warning, has_warning) != has_warning {
             cx.emit(Effect::Announce(ListPart::HostWarning(has_warning)));
+        }
+    }
+
+    /// Announces the instances whose check selects a role, so that no load balancer keeps one that fails it.
+    fn publish_may_fail(&mut self, cx: &mut Cx<'_>) {
+        let markers: Vec<Marker> =
+            self.services.with_may_fail().map(|label| Marker::MayFail(label.into())).collect();
+        if markers != self.may_fail {
+            self.may_fail.clone_from(&markers);
+            cx.emit(Effect::Announce(ListPart::MayFail(markers)));
         }
     }
 

@@ -46,7 +46,7 @@ impl Report<'_> {
         own_tags.retain(|name, _| !tags::is_reserved(name));
         own_tags.extend(fitted.tags);
 
-        // Of the markers, files show only the HTTPS ports, which change only with a restart.
+        // The markers stay. The HTTPS ports change only with a restart, and `may_fail` matters only to `keep_last` in an outage.
         let (instances, _) = fit_list(all.into_iter(), &in_tag, true);
         let markers = cx.lists.get(cx.node.name()).map_or_default(|list| marker::split(list).1);
         let list = List::new([&instances, markers].concat()).or_else(|| List::new(instances));

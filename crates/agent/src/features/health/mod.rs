@@ -50,6 +50,7 @@ use crate::io::tls::Validity;
 use crate::io::{ChildId, ChildStatus, Clock, FileContents, FileId};
 use crate::limits::{HEALTH_PUBLISH_RETRY, INSTANCE_CHECKS};
 use crate::model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK, Removal};
+use crate::model::marker::Marker;
 use crate::model::service::check_state::CheckState;
 use crate::model::service::{self, SERVICES, State};
 use crate::model::tags::{self, TagChange, UNAVAILABLE_TAG};
@@ -82,6 +83,8 @@ pub(crate) struct Health {
     list: Option<List>,
     /// Whether a warning of a host check was last announced.
     has_warning: bool,
+    /// The announced markers of the instances with `may_fail`.
+    may_fail: Vec<Marker>,
     /// The states of single checks that were last passed on.
     check_states: Vec<CheckState>,
     /// Services for which there is no room.

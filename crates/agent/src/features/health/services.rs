@@ -167,7 +167,15 @@ impl Services {
         self.entries().map(|(endpoint, _)| endpoint)
     }
 
-    /// The same, each with its rule. Those of single twins come last, so that they are the first to lack room.
+    /// The labels of those that have `may_fail`.
+    pub(super) fn with_may_fail(&self) -> impl Iterator<Item = String> {
+        self.instances().map(|local| &local.rule).filter(|rule| rule.may_fail).map(|rule| match &rule.twin {
+            Some(twin) => twin.shared_entry(rule.endpoint.clone()).label(),
+            None => rule.endpoint.label(),
+        })
+    }
+
+    /// The announced instances, each with its rule. Those of single twins come last, so that they are the first to lack room.
     fn entries(&self) -> impl Iterator<Item = (Endpoint, &ServiceRule)> {
         let shared = self.instances().map(|local| match &local.rule.twin {
             Some(twin) => (twin.shared_entry(self.announce(local)), &local.rule),

@@ -2,6 +2,7 @@
 
 use super::endpoint::{self, Endpoint};
 use super::{Health, Provider, SERVICES, ServiceName, State, twin};
+use crate::model::marker::Marker;
 use crate::model::out_of_service::{self, OutOfService};
 use std::net::SocketAddr;
 use villein_core::catalog::{self, Definition};
@@ -60,6 +61,11 @@ impl<'a> Instance<'a> {
     /// The [`label`](endpoint::label) under which its host reports it.
     pub fn label(self) -> String {
         endpoint::label(self.service, self.id())
+    }
+
+    /// Whether its host says that its check selects a role. Releases up to 0.9 never do.
+    pub(crate) fn may_fail(self) -> bool {
+        self.provider.list().is_some_and(|list| Marker::MayFail(self.label().into()).is_in(list))
     }
 
     /// The member that announces it.

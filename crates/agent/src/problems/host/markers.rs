@@ -29,6 +29,7 @@ fn describe(marker: &Marker) -> String {
         Marker::Https(port) => format!("HTTPS on port {port}"),
         Marker::EncryptedPrefix(prefix) => format!("that it encrypts {prefix}"),
         Marker::HostWarning => "the warning of a host check".to_owned(),
+        Marker::MayFail(instance) => format!("that {instance} has may_fail"),
         Marker::Retired { service, .. } => format!("that {service} was stopped on purpose"),
     }
 }
