@@ -15,9 +15,14 @@ const ESCAPED: usize = 8;
 
 /// Calls a filter, test or function within the budget.
 pub(crate) fn call(state: &State, name: &str, function: &Value, arguments: &[Value]) -> Result<Value, Error> {
-    let budget = &Run::of(state).budget;
-    charge(budget, name, arguments)?;
-    adopt(budget, function.call(state, arguments)?)
+    let run = Run::of(state);
+    charge(&run.budget, name, arguments)?;
+    let result = function.call(state, arguments).inspect_err(|_| {
+        if let Some((values, argument)) = run.values.get().zip(arguments.first()) {
+            values.on_refused(argument);
+        }
+    });
+    adopt(&run.budget, result?)
 }
 
 /// Pays for a call. The first argument is the value that is filtered or tested.

@@ -17,6 +17,19 @@ pub struct Fault {
     pub part: String,
     /// The reason, with a remedy if one is known. It may hold control characters.
     pub why: String,
+    /// The key of the store that may be at fault, once [`Values::suspect`](crate::Values::suspect) has been asked.
+    pub suspect: Option<Suspect>,
+}
+
+/// A key of the store, and why it may be the cause of a fault.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Suspect {
+    /// A filter has failed for its value.
+    Refused(String),
+    /// Its value is the last one that the template has parsed.
+    Parsed(String),
+    /// It is the last key that the template has looked up. A prefix ends with a slash.
+    Read(String),
 }
 
 /// Kinds of faults.
@@ -36,7 +49,7 @@ pub enum Cause {
 
 impl Fault {
     pub(crate) fn about(cause: Cause, line: usize, part: &str, why: &str) -> Fault {
-        Fault { cause, line, part: part.to_owned(), why: why.to_owned() }
+        Fault { cause, line, part: part.to_owned(), why: why.to_owned(), suspect: None }
     }
 
     /// Words an error of the engine at this place of the source.

@@ -37,7 +37,7 @@ pub use self::lists::recorded_lists;
 pub use self::reads::{Names, Reads, recorded_variables};
 pub use self::values::{FUNCTIONS, Lookup, Values, cleaned, reads_values};
 
-pub use self::fault::{Cause, Fault};
+pub use self::fault::{Cause, Fault, Suspect};
 pub use self::filters::quoting::shell_word;
 pub use self::lists::lists;
 pub use minijinja::{Value, context, value};

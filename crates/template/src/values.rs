@@ -4,6 +4,7 @@
 //! renders again.
 
 use crate::containers::locked;
+use crate::fault::Suspect;
 use crate::limits::WARNINGS;
 use crate::run::Run;
 use crate::{NAME, Template};
@@ -52,6 +53,16 @@ struct Usage {
     /// Searches for a part of a value, each of which reads all values.
     searches: usize,
     invalid: BTreeMap<String, String>,
+    /// What the render has done last, of all that points to a key.
+    trace: Option<Trace>,
+}
+
+/// The steps of a [`Suspect`]. Only a fault needs their keys, so those are not searched before.
+#[derive(Debug)]
+enum Trace {
+    Refused(Value),
+    Parsed(Value),
+    Read,
 }
 
 /// A name without leading and doubled slashes, which come from joining a prefix and a key.
@@ -127,6 +138,46 @@ impl Values {
         usage.invalid.get(&keys[0]).cloned()
     }
 
+    /// Notes that a filter has failed for this argument. That ends the render.
+    pub(crate) fn on_refused(&self, argument: &Value) {
+        let usage = &mut *locked(&self.usage);
+        if self.key_of(argument, usage).is_some() {
+            usage.trace = Some(Trace::Refused(argument.clone()));
+        }
+    }
+
+    /// Notes that a filter has made data of this text, whose parts are in no table.
+    pub(crate) fn on_parsed(&self, text: &Value) {
+        locked(&self.usage).trace = Some(Trace::Parsed(text.clone()));
+    }
+
+    /// After each render: the key to look at first if it has failed. Only existing keys are named, because a template may
+    /// have made the name of another one from a value.
+    pub fn suspect(&self) -> Option<Suspect> {
+        let usage = &mut *locked(&self.usage);
+        let by_value = match usage.trace.take()? {
+            Trace::Refused(text) => self.key_of(&text, usage).map(Suspect::Refused),
+            Trace::Parsed(text) => self.key_of(&text, usage).map(Suspect::Parsed),
+            Trace::Read => None,
+        };
+        by_value.or_else(|| {
+            let (last, _) = usage.lookups.iter().max_by_key(|(_, turn)| **turn)?;
+            let exists = self.known.get(last).is_some_and(|known| !known.keys.is_empty());
+            let (Lookup::Key(name) | Lookup::Tree(name)) = last;
+            exists.then(|| Suspect::Read(name.clone()))
+        })
+    }
+
+    /// The key with exactly this value, in the latest lookup that has one.
+    fn key_of(&self, value: &Value, usage: &Usage) -> Option<String> {
+        let text = value.as_str()?;
+        let found = usage
+            .lookups
+            .iter()
+            .filter_map(|(lookup, turn)| Some((turn, self.known.get(lookup)?.keys.get(text)?)));
+        found.max().map(|(_, keys)| keys[0].clone())
+    }
+
     /// The values of [`FUNCTIONS`]. What is not in the table gets a placeholder, so that one render finds most lookups.
     pub fn functions(self: &Arc<Values>) -> [Value; 2] {
         let (for_key, for_tree) = (self.clone(), self.clone());
@@ -170,6 +221,7 @@ impl Values {
             ));
         }
         let found = self.known.get(&lookup);
+        usage.trace = Some(Trace::Read);
         usage.count += 1;
         usage.lookups.insert(lookup, usage.count);
         Ok(found)

@@ -30,10 +30,22 @@ pub(super) fn add(to: &mut Collection<'_>) {
         // Values that the template is given keep their order, so that an upgrade changes no file.
         filters::tojson(&sorted(value, is_own, 0)?, indent, named)
     });
-    to.filter("from_json", |value: &Value| {
-        let read = serde_json::from_str::<serde_json::Value>(&text(value)?);
-        read.map(Value::from_serialize).map_err(|_| unfit(value, "JSON"))
-    });
+    to.filter("from_json", from_json);
+}
+
+fn from_json(state: &State, value: &Value) -> Outcome {
+    let (run, text) = (Run::of(state), text(value)?);
+    let Ok(read) = serde_json::from_str::<serde_json::Value>(&text) else {
+        return Err(match run.values.get().and_then(|values| values.blame(&text, "JSON document")) {
+            Some(why) => invalid(format!("fails: {why}")),
+            None => unfit(value, "JSON"),
+        });
+    };
+
+    if let Some(values) = run.values.get() {
+        values.on_parsed(value);
+    }
+    Ok(Value::from_serialize(read))
 }
 
 /// A copy in which the `chosen` dictionaries are sorted by their keys.

@@ -5,14 +5,14 @@
 
 use super::{Scope, Seen, VARIABLES, values};
 use crate::limits::{TEMPLATE_SEARCH_STEPS, TEMPLATE_STEPS, TEMPLATE_STEPS_ALONE, TEMPLATE_TRIALS};
-use villein_template::{Cause, Fault, Filled, Template};
+use villein_template::{Cause, Fault, Filled, Template, Values};
 
 /// Output of a template, and the places of the members that it lacks, each with its fault.
 pub(super) type Outcome = (Filled, Vec<(usize, Fault)>);
 
 /// Renders a template with all members that cause no error.
 pub(super) fn fill(template: &Template, members: &[Seen<'_>], scope: &Scope<'_>) -> Result<Outcome, Fault> {
-    match template.fill(&values(members.to_vec(), scope), TEMPLATE_STEPS) {
+    match fill_once(template, members.to_vec(), scope, TEMPLATE_STEPS) {
         Ok(filled) => Ok((filled, Vec::new())),
         Err(fault) if members.len() < 2 || !may_be_of_a_member(&fault) => Err(fault),
         // A misspelt variable in a branch is not the fault of the members that take it.
@@ -36,6 +36,17 @@ pub(super) fn fill(template: &Template, members: &[Seen<'_>], scope: &Scope<'_>)
     }
 }
 
+fn fill_once(
+    template: &Template,
+    members: Vec<Seen<'_>>,
+    scope: &Scope<'_>,
+    steps: u64,
+) -> Result<Filled, Fault> {
+    let result = template.fill(&values(members, scope), steps);
+    let suspect = scope.table.as_deref().and_then(Values::suspect);
+    result.map_err(|fault| Fault { suspect, ..fault })
+}
+
 fn may_be_of_a_member(fault: &Fault) -> bool {
     !matches!(fault.cause, Cause::Text | Cause::Steps)
 }
@@ -56,7 +67,7 @@ impl Search<'_> {
     /// Renders the template with the members at these places. `None` if the search must end.
     fn fill(&self, places: &[usize], steps: u64) -> Option<Result<Filled, Fault>> {
         let members = places.iter().map(|&place| self.members[place].clone()).collect();
-        Some(self.template.fill(&values(members, self.scope), steps))
+        Some(fill_once(self.template, members, self.scope, steps))
             .filter(|result| result.as_ref().err().is_none_or(may_be_of_a_member))
     }
 

@@ -24,7 +24,7 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use villein_template::{
-    Cause, FUNCTIONS, Fault, Reads, Value, Values, context, recorded_lists, recorded_variables,
+    Cause, FUNCTIONS, Fault, Reads, Suspect, Value, Values, context, recorded_lists, recorded_variables,
 };
 
 /// Variables of a template.
@@ -138,7 +138,7 @@ impl Template {
                 meant if meant != name && is_offered(&meant) && !is_offered(name) => format!("is an empty list: write services['{meant}']"),
                 _ => return None,
             };
-            Some(self.describe(&Fault { cause: Cause::Text, line, part: name.to_owned(), why }))
+            Some(self.describe(&Fault { cause: Cause::Text, line, part: name.to_owned(), why, suspect: None }))
         });
         compiled.remarks().iter().map(|text| self.warning(text)).chain(unknown).chain(impossible).collect()
     }
@@ -224,6 +224,8 @@ struct Scope<'a> {
     unknown: Vec<Value>,
     /// `kv` and `kv_tree`.
     functions: [Value; 2],
+    /// The table in which they look keys up.
+    table: Option<Arc<Values>>,
     revision: Option<Revision>,
     reads: Arc<Reads>,
 }
@@ -243,6 +245,7 @@ impl<'a> Scope<'a> {
             leaders,
             unknown: Vec::new(),
             functions: extras.values.as_ref().map_or_default(Values::functions),
+            table: extras.values.clone(),
             revision: extras.revision,
             reads: extras.reads.clone(),
         }
@@ -369,15 +372,14 @@ fn fill(
     })
 }
 
-/// Removes the messages that may quote a value, in whatever form a filter has given it.
+/// Removes the messages that may quote a value, in whatever form a filter has given it, and names its key instead.
 fn hide_values(mut result: Result<blame::Outcome, Fault>, extras: &Extras) -> Result<blame::Outcome, Fault> {
     let invalid = extras.invalid_keys();
     let hide = |fault: &mut Fault| {
         if let Some(why) = invalid.values().find(|why| fault.why.ends_with(*why)) {
             fault.why = format!("fails: {why}");
-        } else if !matches!(fault.cause, Cause::Undefined | Cause::Steps) {
-            "fails; the reason is hidden, because it may quote a value: see 'villein doctor'"
-                .clone_into(&mut fault.why);
+        } else {
+            fault.why = without_value(fault);
         }
     };
     match &mut result {
@@ -389,6 +391,22 @@ fn hide_values(mut result: Result<blame::Outcome, Fault>, extras: &Extras) -> Re
         Err(fault) => hide(fault),
     }
     result
+}
+
+/// The reason of a fault, for people who may not read the values.
+fn without_value(fault: &Fault) -> String {
+    let place = match &fault.suspect {
+        Some(Suspect::Refused(key)) => format!(" for the value of the key '{key}'"),
+        Some(Suspect::Parsed(key)) => format!(" after parsing the key '{key}'"),
+        Some(Suspect::Read(key)) => format!(" after reading '{key}'"),
+        None => String::new(),
+    };
+    match (fault.cause, &fault.suspect) {
+        // A document may lack a field. These reasons quote only the template.
+        (Cause::Undefined, Some(Suspect::Parsed(_))) => format!("{}{place}", fault.why),
+        (Cause::Undefined | Cause::Steps, _) => fault.why.clone(),
+        _ => format!("fails{place}; the reason may quote a value, so only 'villein render' shows it"),
+    }
 }
 
 /// The entries of `all_instances`, with one spelling for each service.
@@ -606,6 +624,29 @@ mod tests {
         ] {
             let why = render(&template(&format!("{{{{ {expression} }}}}")), &[], &me).expect_err(expression);
             assert!(why.contains(&format!("did you mean {meant}")), "{why}");
+        }
+    }
+
+    #[test]
+    fn a_value_that_fails_a_template_is_named_by_its_key_and_never_quoted() {
+        let each = |body: &str| format!("{{% for text in kv_tree('t').values() %}}{body}{{% endfor %}}");
+        let domains = each("{{ (text | from_json).domain }}");
+        for (text, value, told) in [
+            (domains.clone(), r#"{"sekret",}"#, "fails: the key 't/b' is not a valid JSON document"),
+            (domains, r#"{"sekret": 1}"#, "not defined after parsing the key 't/b'"),
+            (each("{{ text | port if 'k' in text }}"), "sekret", "fails for the value of the key 't/b'"),
+            (each("{{ text > 1 }}"), "sekret", "fails after reading 't/'"),
+            (each("{{ kv(text, text) > 1 if 'k' in text }}"), "sekret", "fails; the reason"),
+        ] {
+            let mut values = Values::default();
+            let found = [("t/a", r#"{"domain": "a"}"#), ("t/b", value), ("t/c", r#"{"domain": "c"}"#)];
+            let found = found.into_iter().map(|(key, value)| (key.as_bytes(), value.as_bytes()));
+            values.insert(villein_template::Lookup::Tree("t/".to_owned()), found);
+            let extras = Extras { values: Some(values.into()), hides_values: true, ..Extras::default() };
+
+            let members = [host("a", "10.0.0.1", &[]), host("b", "10.0.0.2", &[])];
+            let why = render_with(&template(&text), (&members, &[]), &extras, &members[0]).expect_err(&text);
+            assert!(why.contains(told) && !why.contains("sekret") && !why.contains("doctor"), "{why}");
         }
     }
 
