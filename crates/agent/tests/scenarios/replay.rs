@@ -5,6 +5,7 @@ use crate::lab::contains;
 use std::net::SocketAddr;
 use villein_agent::Heard;
 use villein_agent::config::entry::handler::HandlerSpec;
+use villein_agent::config::raw::RawFile;
 use villein_agent::config::{File, HostFacts, Machine, Sources};
 use villein_agent::io::{Conn, ConnEvent, Input, Signal};
 use villein_agent::recording::{End, Ending, MAGIC, Reader, RecordedConfig};
@@ -24,7 +25,12 @@ fn keyring() -> Keyring {
 
 /// A node `alpha` on 127.0.0.1 with a handler that answers queries, keys and a snapshot.
 fn recipe() -> RecordedConfig {
+    recipe_with(Vec::new())
+}
+
+fn recipe_with(files: Vec<RawFile>) -> RecordedConfig {
     let merged = File {
+        files,
         node_name: Some("alpha".into()),
         event_handlers: vec![HandlerSpec::Line("query:who=hostname".into())],
         snapshot_path: Some("snapshot".into()),
@@ -117,6 +123,28 @@ fn an_hour_replays_exactly() {
     assert_eq!(info.collect::<Vec<_>>(), lines, "the log is the same, with its times");
     let events = heard.iter().filter(|heard| matches!(heard, Heard::Event(_))).count();
     assert_eq!(events, printed.matches("agent: Received event: ").count());
+}
+
+#[test]
+fn slow_renders_replay_without_their_output() {
+    let file = RawFile { path: Some("/out".into()), template: Some("/t".into()), ..RawFile::default() };
+    let mut cluster = Cluster::new([]);
+    cluster.start_recorded(recipe_with(vec![file]), b"");
+    cluster.hosts[0].files.insert("/t".to_owned(), "{{ members | map(attribute='name') | join }}".into());
+    cluster.hosts[0].render_time = Duration::from_secs(4);
+    for (name, number) in [("beta", 2), ("gamma", 3)] {
+        let mut config = config_of(name, number);
+        config.node.keyring = Some(keyring());
+        let place = cluster.start(config, Snapshot::default());
+        cluster.join(place, 0);
+        cluster.pass(Duration::from_secs(3));
+    }
+    cluster.pass(Duration::from_secs(20));
+    assert_eq!(cluster.hosts[0].file("/out"), "alphabetagamma");
+
+    let recording = cluster.recording(0);
+    assert!(!contains(&recording, b"alphabetagamma"));
+    assert!(replay(&recording, false).1.is_ok());
 }
 
 #[test]
