@@ -133,10 +133,7 @@ impl Machine {
             }
             Action::Store(op) => self.answers.extend(self.writers.store(op)),
             Action::Sync(target) => self.answers.extend(self.writers.sync(target)),
-            Action::ReadConfig(paths) => {
-                self.answers.push(Input::Aliases(aliases::find()));
-                self.answers.extend(self.writers.read_config(paths));
-            }
+            Action::ReadConfig(paths) => self.read_config(paths),
             Action::Report { sink, bytes } => self.answers.extend(self.writers.report(sink, bytes)),
             Action::Notify(states) => self.answers.extend(self.writers.notify(states)),
             Action::Print(bytes) => self.console.print(bytes),
@@ -150,6 +147,11 @@ impl Machine {
         if let Err(why) = self.children.run(id, program) {
             self.answers.push(program_not_started(id, why));
         }
+    }
+
+    fn read_config(&mut self, paths: &[std::path::PathBuf]) {
+        self.answers.push(Input::Aliases(aliases::find()));
+        self.answers.extend(self.writers.read_config(paths));
     }
 
     fn adopt(&mut self, id: ChildId, process: &Process) {
