@@ -128,7 +128,7 @@ impl Refused {
                 return None;
             }
             let files = lists::load(entries)?.into_iter().zip(templates).map(|(entry, template)| {
-                FileDefinition { entry, template: template.map(|(name, text)| Template { name, text }) }
+                FileDefinition { entry, template: template.map(|(name, text)| Template::new(&name, &text)) }
             });
             refused.files = Some(HeldFiles { refused: hash, running: FileSet(files.collect()), restored });
         }
@@ -179,7 +179,7 @@ mod tests {
 
     fn files(text: &str) -> FileSet {
         let entry = RawFile { path: Some("/a".into()), ..RawFile::default() };
-        let template = Some(Template { name: "t".to_owned(), text: text.to_owned() });
+        let template = Some(Template::new("t", text));
         FileSet(vec![FileDefinition { entry, template }])
     }
 
