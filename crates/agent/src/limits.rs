@@ -328,11 +328,39 @@ pub(crate) const MOUNTS_ANSWER: Duration = Duration::from_secs(5);
 /// Time in which a program must answer `loaded`. That is enough for `docker exec` on a busy host.
 pub(crate) const LOADED_ANSWER: Duration = Duration::from_secs(5);
 
-/// The first wait for a new revision. HAProxy and nginx try to bind a busy port for about half as long.
-pub(crate) const LOADED_WAIT: Duration = Duration::from_secs(5);
+/// The least wait for a new revision where only `loaded` can tell. Loads with many certificates or slow name servers take half of it.
+pub(crate) const LOADED_WAIT: Duration = Duration::from_secs(20);
 
-/// The longest one. It leaves room for the commands within [`RELOAD_WAIT`].
-pub(crate) const LOADED_WAIT_MAX: Duration = Duration::from_secs(80);
+/// Time after which a program that still answers with its old revision has probably rejected the new one.
+pub(crate) const LOADED_LINGERING: Duration = Duration::from_secs(5);
+
+/// Right answers in a row that confirm a revision. Of two processes on one port, one gives them all in 1 of 1,000 attempts.
+pub(crate) const LOADED_STREAK: u32 = 10;
+
+/// The longest wait for a program that is loading.
+pub(crate) const LOAD_WAIT: Duration = Duration::from_secs(100);
+
+/// Pause between two observations during a reload. The old and the new workers of nginx overlap for only 100 ms.
+pub(crate) const OBSERVE_PAUSE: Duration = Duration::from_millis(20);
+
+/// Time in which the driver must answer with one. That takes milliseconds.
+pub(crate) const OBSERVE_ANSWER: Duration = Duration::from_secs(5);
+
+/// Interval at which a program whose processes have been seen is looked for.
+pub(crate) const PROGRAM_LOOK: Duration = Duration::from_secs(10);
+
+/// Time for which it may be gone before that is a problem. It covers a restart and an upgrade.
+pub(crate) const PROGRAM_GONE: Duration = Duration::from_secs(15);
+
+/// Pause before contents that a program has rejected are tried again without a reload of the agent.
+pub(crate) const REJECTED_PAUSE: Duration = Duration::from_mins(15);
+
+/// Time for which an overwritten edit of a generated file stays a warning, unless the agent is reloaded. The next update may come
+/// within a second of the edit.
+pub(crate) const EDIT_REMEMBERED: Duration = Duration::from_hours(1);
+
+/// The most backends of a file that are probed without `probe_backends`. One pass over them takes over three minutes.
+pub(crate) const BACKENDS_PROBED_ONCE: usize = 2000;
 
 /// The wait for a program that has not answered before, if the listener that `loaded` asks may be as new as the file.
 pub(crate) const LOADED_NEW_LISTENER: Duration = Duration::from_secs(3);
@@ -340,11 +368,10 @@ pub(crate) const LOADED_NEW_LISTENER: Duration = Duration::from_secs(3);
 /// Time for which old workers may still answer after a reload.
 pub(crate) const LOADED_OVERLAP: Duration = Duration::from_secs(1);
 
-/// Time after a reload in which a program may still ignore the signal for the next. It is shorter than the first of [`FILE_PAUSES`].
-pub(crate) const LOADED_BUSY: Duration = Duration::from_millis(1500);
+/// Time after its last answer in which a program whose processes are hidden may still ignore the signal for the next reload.
+pub(crate) const LOADED_BUSY: Duration = Duration::from_millis(500);
 
-/// Bounds of the pause between two questions during a wait.
-pub(crate) const LOADED_PAUSE_MIN: Duration = Duration::from_millis(10);
+/// The longest pause between two questions during a wait.
 pub(crate) const LOADED_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The first pause before a program that does not run its file is asked again. It doubles up to [`FILE_LOOK`].
@@ -395,7 +422,7 @@ pub(crate) const PREVIEW_CHECK_GAP: Duration = Duration::from_secs(1);
 /// The sum of those times. With many checks, each is shorter.
 pub(crate) const PREVIEW_CHECK_GAPS: Duration = Duration::from_secs(30);
 
-/// Time that a reload waits for its files: a `check`, a `reload` and its undoing may each take [`FILE_COMMAND`].
+/// Time that a reload waits for its files. It covers a [`LOAD_WAIT`] or a [`FILE_COMMAND`] for each of `check`, `reload` and its undoing.
 pub(crate) const RELOAD_WAIT: Duration = Duration::from_mins(6);
 
 /// Time for which a reload watches the checks afterwards. By default, HAProxy tests each backend within 2 s, and gives up after 2 s more.

@@ -35,9 +35,7 @@ impl Agent {
                 Effect::Disconnected(conn) => self.on_disconnected(conn, out),
                 Effect::Revoked(conn) => self.on_revoked(conn, out),
                 Effect::ResumeOutput(call) => self.send(exec::Input::ResumeOutput(call), out),
-                Effect::ChangeTags(reply_to, change) => {
-                    self.send(cluster::Input::ChangeTags(reply_to, change), out);
-                }
+                Effect::ChangeTags(to, change) => self.send(cluster::Input::ChangeTags(to, change), out),
                 Effect::PublishHealth(reply_to, change) => {
                     self.send(cluster::Input::PublishHealth(reply_to, change), out);
                 }
@@ -64,13 +62,12 @@ impl Agent {
                 Effect::Voters(voters) => self.on_voters(*voters, out),
                 Effect::AskStore(client, request) => self.send(store::Input::Kv(client, request), out),
                 Effect::StoreAnswered(client, answer) => self.on_store_answered(client, answer, out),
-                Effect::ApplyConfig(preflight, templates) => self.apply_previewed(*preflight, templates, out),
+                Effect::ApplyConfig(preflight, files) => self.apply_previewed(*preflight, files, out),
                 Effect::RestoreFiles(restoration) => self.restore_files(*restoration, out),
                 Effect::RejectConfig => self.on_setback(Setback::Rejected),
                 Effect::RefuseConfig(verdict) => self.on_config_refused(&verdict, out),
                 Effect::ApplySignal(step) => self.apply_signal(*step, out),
                 Effect::ResumeReload => self.resume_preview(out),
-                Effect::PinTemplates => self.send(files::Input::PinTemplates, out),
                 Effect::RefreshFiles => self.send(files::Input::Refresh, out),
                 Effect::ReadManifest => self.send(files::Input::ReadManifest, out),
                 Effect::InspectStore => self.send_to_store(store::Input::Inspect, out),
@@ -194,7 +191,7 @@ impl Agent {
         match transition {
             Transition::Running => {
                 with_cx!(self, out, |cx| self.features.start(cx));
-                self.pin_held_templates(out);
+                self.use_held_templates(out);
             }
             Transition::Reload => {
                 if let Some(notifier) = &mut self.notifier {

@@ -8,7 +8,6 @@ use crate::features::{cluster, dns, duties, exec, files, handlers, health, insta
 use crate::io::secret_files::InspectedFiles;
 use crate::io::{Conn, ConnEvent, Outbox, Printed, ProcessEnv, ResolveId, Signal, Sink, Socket};
 use crate::io::{Input, SyncTarget};
-use crate::ops::reload::Answer;
 use crate::records;
 use crate::records::config::Setback;
 use crate::text::escape;
@@ -65,7 +64,6 @@ impl Agent {
             }
             Input::RecordingEnded(why) => self.on_recording_ended(why, out),
             Input::ReloadRejected => self.on_setback(Setback::RejectedByManager),
-            Input::Public(paths) => self.answer_preview(Answer::Public(paths), out),
             Input::Reviewed(review) => self.on_reviewed(&review, out),
             Input::Aliases(aliases) => self.settings.aliases = aliases,
             Input::UnixData { id, bytes } => self.send(instances::Input::DockerData(id, &bytes.0), out),
@@ -75,7 +73,7 @@ impl Agent {
             Input::StoreLogFound => self.send(store::Input::LogFound, out),
             Input::DirectoryListed(names) => self.send(store::Input::Listed(&names), out),
             Input::RefusalFound(found) => self.on_refusal_found(&found, out),
-            Input::Observed { .. } => {}
+            Input::Observed { id, observation } => self.send(files::Input::Observed(id, *observation), out),
             Input::Mounts(found) => self.send(files::Input::Mounts(*found), out),
             Input::Inspected(files) => self.on_inspected(*files, out),
             Input::TlsLoaded { address, outcome } => {

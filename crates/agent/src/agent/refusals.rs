@@ -44,6 +44,7 @@ impl Agent {
         let on_disk = FileSet::new(rules.map(|rule| (rule, review::template_of(rule, &found.templates))));
         let copies = refused.copies(&on_disk, self.reloader.duties());
         self.ops.local.refused = refused;
+        self.ops.local.refused.find_unfinished(&self.settings.dynamic.files);
 
         let files = self.reloader.accepted_files().to_vec();
         let held = self.usable(&copies, &files, out);
@@ -53,10 +54,21 @@ impl Agent {
     }
 
     /// The generated files have just started, and would read their templates from the disk.
-    pub(super) fn pin_held_templates(&mut self, out: &mut Outbox) {
-        if let Some(copy) = self.ops.local.refused.files() {
-            let templates = copy.templates_for(&self.settings.dynamic.files, true);
-            self.send(files::Input::Templates(templates), out);
+    pub(super) fn use_held_templates(&mut self, out: &mut Outbox) {
+        if let Some(generation) = self.ops.local.refused.take_generation(&self.settings.dynamic.files) {
+            self.send(files::Input::Switch(generation), out);
+        }
+    }
+
+    /// Has the record of a rollback follow its progress.
+    #[inline]
+    pub(super) fn follow_withdrawals(&mut self, out: &mut Outbox) {
+        let files = self.features.files.report();
+        if self.ops.local.refused.has_withdrawals()
+            && files.is_running()
+            && files.withdrawals().next().is_none()
+        {
+            with_cx!(self, out, |cx| self.ops.local.refused.forget_withdrawals(cx));
         }
     }
 
@@ -88,13 +100,13 @@ impl Agent {
 
         // The templates that were judged take effect. Those on the disk may have changed since.
         let rules = &self.settings.dynamic.files;
-        let templates = match (&held.files, &verdict) {
-            (Some(_), _) => Some(running.templates_for(rules, true)),
-            (None, Some(verdict)) => Some(verdict.files.templates_for(rules, false)),
+        let generation = match (&held.files, &verdict) {
+            (Some(_), _) => Some(running.generation(rules)),
+            (None, Some(verdict)) => Some(verdict.files.generation(rules)),
             (None, None) => None,
         };
-        if let Some(templates) = templates {
-            self.send(files::Input::Templates(templates), out);
+        if let Some(generation) = generation {
+            self.send(files::Input::Switch(generation), out);
         }
 
         if verdict.is_some() {

@@ -1,7 +1,8 @@
 //! Reads the configuration again: to apply it, or to check it before the agent restarts itself.
 
 use super::Agent;
-use crate::config::lists::{FileSet, Lists};
+use crate::config::generation::Generation;
+use crate::config::lists::Lists;
 use crate::cx::effect::{Effect, ReplyTo, Restoration, Transition};
 use crate::cx::request::{RequestId, Response};
 use crate::features::cluster::{self, EnrollmentChange};
@@ -12,7 +13,6 @@ use crate::ops::reload::{Answer, review};
 use crate::records;
 use crate::records::config::Setback;
 use crate::records::refused::running_files;
-use crate::render::given_templates::GivenTemplates;
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_rpc::reload::Reload;
@@ -99,17 +99,12 @@ impl Agent {
     }
 
     /// Applies the very files that a preview has judged. Those on the disk may have changed since.
-    pub(super) fn apply_previewed(
-        &mut self,
-        preflight: Preflight,
-        templates: GivenTemplates,
-        out: &mut Outbox,
-    ) {
+    pub(super) fn apply_previewed(&mut self, preflight: Preflight, generation: Generation, out: &mut Outbox) {
         if let Some(notifier) = &mut self.notifier {
             notifier.begin_reload(out);
         }
         self.reload(Ok(&preflight.files), &Lists::default(), out);
-        self.send(files::Input::Templates(templates), out);
+        self.send(files::Input::Switch(generation), out);
         if !preflight.log_lines.is_empty() {
             with_cx!(self, out, |cx| self.ops.doctor.settings.take(preflight.log_lines, cx));
         }
@@ -117,20 +112,17 @@ impl Agent {
 
     /// Takes back what the last reload has changed about generated files. A start or a signal leaves it so.
     pub(super) fn restore_files(&mut self, restoration: Restoration, out: &mut Outbox) {
-        let Restoration { rules, templates, paths } = restoration;
+        let Restoration { generation, paths } = restoration;
 
         // Operations on files are performed in order, so the record is on disk before any restored file.
-        let mut given = templates.clone();
-        let restored = rules.iter().map(|rule| (rule, given.take(&rule.plan.path).map(|one| one.template)));
-        let restored = FileSet::new(restored);
+
         with_cx!(self, out, |cx| {
             let failed = running_files(view!(self), cx);
-            self.ops.local.refused.take_back_files(&failed, restored, paths.clone(), cx);
+            self.ops.local.refused.take_back_files(&failed, &generation, paths.clone(), cx);
         });
 
-        self.settings.dynamic.files = rules;
-        self.send(files::Input::Reload, out);
-        self.send(files::Input::Templates(templates), out);
+        self.settings.dynamic.files = generation.rules();
+        self.send(files::Input::Switch(generation), out);
 
         self.ops.local.config.on_taken_back(paths, self.clock.now);
         self.ops.status.forget_overview();

@@ -24,6 +24,7 @@ pub(super) struct Shared {
     knows_instances: bool,
     is_awaited: bool,
     is_in_service: bool,
+    is_serving: bool,
 }
 
 impl Agent {
@@ -80,6 +81,7 @@ impl Agent {
             self.rpc.continue_lists(self.is_tick, cx);
             StateFiles::on_tick(cx);
         });
+        self.follow_withdrawals(out);
         self.poll_last_step(out);
     }
 
@@ -99,6 +101,7 @@ impl Agent {
             stale_services: with_cx!(self, out, |cx| cx.stale_services()),
             is_awaited: self.ops.drain.awaits_service(),
             is_in_service: self.features.health.report().is_in_service(),
+            is_serving: !self.settings.dynamic.files.is_empty() && self.is_serving(),
         };
         let before = std::mem::replace(&mut self.shared, now);
         if (now.catalog_changes, now.knows_instances) != (before.catalog_changes, before.knows_instances) {
@@ -126,6 +129,9 @@ impl Agent {
         if now.stale_services.is_none() {
             self.ops.service_events.on_ready(&self.services);
         }
+        if now.is_serving != before.is_serving {
+            self.send(files::Input::Serving(now.is_serving), out);
+        }
         if now.is_awaited != before.is_awaited {
             self.send(health::Input::Awaited(now.is_awaited), out);
         }
@@ -133,6 +139,14 @@ impl Agent {
             self.send(duties::Input::InService(now.is_in_service), out);
         }
         self.propagate_duties_stopped(out);
+    }
+
+    /// Whether a site check or the check of a floating address passes at this host, which shows that its load balancer runs.
+    fn is_serving(&self) -> bool {
+        let duties = self.features.duties.report();
+        let mut checked =
+            self.settings.dynamic.duties.iter().filter(|duty| !duty.group.is_empty() && duty.check.is_some());
+        checked.any(|duty| duties.passes_check(&duty.name)) || self.ops.sites.answer_here()
     }
 
     /// Lets a shutdown continue once the duties of this host have stopped, it has handed its vote on, and it knows whether

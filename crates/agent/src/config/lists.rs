@@ -4,8 +4,8 @@
 //! release that has more keys.
 
 use super::entry::file::FileRule;
+use super::generation::{Entry, Generation};
 use super::raw::{File, RawDuty, RawFile, Record, Slot};
-use crate::render::given_templates::GivenTemplates;
 use crate::render::template::Template;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -107,17 +107,12 @@ impl FileSet {
         self.0.len() != other.0.len() || !self.0.iter().all(is_kept)
     }
 
-    /// Its templates for these rules. Pinned ones are not read again even if their files fail.
-    pub(crate) fn templates_for(&self, rules: &[FileRule], are_pinned: bool) -> GivenTemplates {
-        let mut templates = GivenTemplates::default();
-        for path in rules.iter().map(|rule| &rule.plan.path) {
-            if are_pinned {
-                templates.pin(path, self.template(path));
-            } else {
-                templates.give(path, self.template(path));
-            }
-        }
-        templates
+    /// These rules with its templates.
+    pub(crate) fn generation(&self, rules: &[FileRule]) -> Generation {
+        let entries = rules
+            .iter()
+            .map(|rule| Entry { rule: rule.clone(), template: self.template(&rule.plan.path).cloned() });
+        Generation { entries: entries.collect(), ..Generation::default() }
     }
 
     /// It is stored, so no release may change it.

@@ -8,6 +8,7 @@ pub mod diagnostic;
 pub mod enrollment;
 pub mod entry;
 mod facts;
+pub(crate) mod generation;
 pub mod kept;
 mod keys;
 pub mod lint;

@@ -12,8 +12,8 @@ use super::request::{
     InstanceChange, KvAnswer, KvAsk, KvClient, Maintenance, Request, RequestId, RequestKind, Response,
 };
 use crate::config::entry::check::CheckRule;
-use crate::config::entry::file::FileRule;
 use crate::config::entry::service::ServiceRule;
+use crate::config::generation::Generation;
 use crate::config::lists::Verdict;
 use crate::io::ConfigFile;
 use crate::io::Conn;
@@ -24,7 +24,6 @@ use crate::model::service::check_state::CheckState;
 use crate::model::shutdown::Departure;
 use crate::model::tags::TagChange;
 use crate::model::voters::Voters;
-use crate::render::given_templates::GivenTemplates;
 use villein_core::catalog::List;
 use villein_core::command::{Command, Reply};
 use villein_core::crypto::Keyring;
@@ -71,7 +70,7 @@ pub(crate) enum Effect {
     /// An operator removes the last instances of these services with the reload that follows.
     RetireServices(Vec<String>),
     /// A client's reload has passed its preview, so these files are to take effect.
-    ApplyConfig(Box<Preflight>, GivenTemplates),
+    ApplyConfig(Box<Preflight>, Generation),
     /// Replaces the entries of generated files until the next reload, because the last one has failed.
     RestoreFiles(Box<Restoration>),
     /// A client has asked to apply files that cannot be loaded.
@@ -82,8 +81,6 @@ pub(crate) enum Effect {
     ApplySignal(Box<SignalStep>),
     /// A `villein reload` that has waited for those may begin.
     ResumeReload,
-    /// A reload begins, and may refuse the templates on the disk.
-    PinTemplates,
     /// The generated files are to follow the present state at once, because a reload waits for them.
     RefreshFiles,
     /// Reads the list of the files that the agent has written. An agent without files has had no use for it so far.
@@ -292,8 +289,7 @@ pub(crate) struct SignalStep {
 /// The generated files that a rollback puts into effect.
 #[derive(Debug)]
 pub(crate) struct Restoration {
-    pub(crate) rules: Vec<FileRule>,
-    pub(crate) templates: GivenTemplates,
+    pub(crate) generation: Generation,
     /// Those whose change is taken back, as their paths are shown.
     pub(crate) paths: Vec<String>,
 }

@@ -218,8 +218,6 @@ pub enum Action<'a> {
     Preflight(&'a PreflightRequest),
     /// Read the configuration and these templates, and do nothing else. No other such request is under way.
     Review(&'a ReviewRequest),
-    /// Find out which of these files every user can read, even if they are empty.
-    FindPublic(&'a [Vec<u8>]),
     /// Look at the HAProxy and nginx processes that read any of these files; the answer is [`Input::Observed`].
     Observe {
         /// Identifies the request in the answer.

@@ -33,6 +33,10 @@ pub enum FileOp<'a> {
         #[serde(skip)]
         target: &'a Path,
     },
+    /// Like `Read`, but the file does not get the ownership that comes with the operation.
+    Peek,
+    /// Find out whether every user can read the file. The answer is empty contents if so, and otherwise none.
+    TestPublic,
 }
 
 /// [`FileOp`] with bytes of its own, from the agent's outbox to the thread that performs it.
@@ -55,6 +59,8 @@ impl OwnedFileOp {
             FileOp::Read => Owned::Plain(FileOp::Read),
             FileOp::Remove => Owned::Plain(FileOp::Remove),
             FileOp::Take => Owned::Plain(FileOp::Take),
+            FileOp::Peek => Owned::Plain(FileOp::Peek),
+            FileOp::TestPublic => Owned::Plain(FileOp::TestPublic),
             FileOp::ReadLocked => Owned::Plain(FileOp::ReadLocked),
             FileOp::Keep(bytes) => Owned::Keep(own(bytes)),
             FileOp::Replace { old, new, mode } => Owned::Replace { old: old.map(own), new: own(new), mode },

@@ -246,8 +246,6 @@ pub enum Input<'a> {
     Inspected(Box<InspectedFiles>),
     /// The answer to `Review`.
     Reviewed(Box<Review>),
-    /// The answer to `FindPublic`. There is none if the driver has no room for the job.
-    Public(Vec<Vec<u8>>),
     /// The answer to `Observe`.
     Observed {
         /// The request that this answers.

@@ -49,7 +49,6 @@ enum Entry {
     Probe(ChildId, Probe),
     ListListeners(ChildId, Vec<u16>),
     CheckWritable(Vec<Vec<u8>>),
-    FindPublic(Vec<Vec<u8>>),
     UnixRequest(u64, Vec<u8>, String),
     Render(RenderId, RenderJob),
     StartReplica(PathBuf),
@@ -110,7 +109,6 @@ impl Outbox {
             Entry::Probe(id, probe) => Action::Probe { id: *id, probe },
             Entry::Adopt(id, process) => Action::Adopt { id: *id, process },
             Entry::ListListeners(id, ports) => Action::ListListeners { id: *id, ports },
-            Entry::FindPublic(paths) => Action::FindPublic(paths),
             Entry::CheckWritable(paths) => Action::CheckWritable(paths),
             Entry::UnixRequest(id, socket, request) => Action::UnixRequest { id: *id, socket, request },
             Entry::Render(id, job) => Action::Render { id: *id, job },
@@ -313,10 +311,6 @@ impl Outbox {
 
     pub(crate) fn review(&mut self, request: super::preflight::ReviewRequest) {
         self.entries.push(Entry::Review(request.into()));
-    }
-
-    pub(crate) fn find_public(&mut self, paths: Vec<Vec<u8>>) {
-        self.entries.push(Entry::FindPublic(paths));
     }
 
     pub(crate) fn find_exposed(&mut self, files: SecretFiles) {

@@ -189,16 +189,18 @@ remedies! {
     labels(change, container) = "{change}; 'docker inspect {container}' shows its labels";
 
     // Generated files and handlers
-    failing_file() = "on that host, test the template with 'villein validate /etc/villein', and read the output of its commands in 'journalctl -u villein'; the agent retries automatically";
-    rejected_file(log) = "on that host, read why in {log}; correct the template or the cause, and run 'villein reload'; the agent retries automatically";
+    failing_file() = "on that host, test the template with 'villein validate /etc/villein', and read the output of its commands in 'journalctl -u villein'; the agent retries automatically, and 'villein reload' applies a corrected template";
+    rejected_file(log) = "on that host, read why in {log}; correct the template or the cause, and run 'villein reload'; the agent retries by itself only every 15 minutes";
     frozen_program() = "on that host, look for a stopped or hung process with 'ps ax', and restart the program; the agent keeps asking it";
     stopped_program() = "on that host, start the program, or use a reload command that succeeds while it is stopped, such as 'systemctl try-reload-or-restart'; the agent retries automatically";
-    slow_program(log) = "on that host, read {log}, and follow the agent with 'journalctl -u villein'; it waits for up to 80 s, and retries";
+    slow_program(log) = "on that host, read {log}, and follow the agent with 'journalctl -u villein'; it waits for up to 100 s";
     unloaded_file(log) = "on that host, read {log}, and check that the program reads this file, and that no other one answers \"loaded\"; then run 'villein reload'";
-    edited_file() = "the file was edited, so the agent does not reload it: move the edit into the template, and run 'villein reload' on that host";
+    edited_file() = "on that host, move the edit into the template, and run 'villein reload'; the agent keeps a hidden copy beside the file when it overwrites the edit";
     invalid_on_disk() = "on that host, restore what the error names before the program restarts, or undo a manual edit with 'villein reload'; the agent checks again every minute";
-    unconfirmed_file() = "start the program; if it is running, compare \"loaded\" with the address in the template and with 'ss -ltnp', and read the program's log";
-    unset_loaded() = "add \"loaded\" to its entry and the revision to its template, as docs/guides/generated-files.md describes, and run 'villein reload'";
+    unconfirmed_file() = "start the program; if it is running and the entry has \"loaded\", compare that with the address in the template and with 'ss -ltnp', and read the program's log";
+    unobserved_program() = "compare the program's configuration files in 'ps ax' with this one; if the agent cannot see its processes, add \"loaded\", as docs/guides/generated-files.md describes";
+    second_program() = "on that host, find the leftover process with 'ss -ltnp', and end it; the agent keeps looking";
+    vanished_program(log) = "on that host, read why in {log}, and start the program; to stop it on purpose, drain the host first, or remove the file's entry";
     unwritable_file(path) = "give the agent write access, or the next update will fail; see 'namei -l {path}', and ReadWritePaths in 'systemctl cat villein'";
     failing_file_with_keys(template) = "on that host, see the file or the error with 'sudo villein render {template}', and run its check and reload commands by hand; the agent retries automatically";
     slow_file_command() = "on that host, find the command with 'systemctl status villein'; the agent ends it after 100 s, and retries";

@@ -1,13 +1,14 @@
 //! Connects to the backends that generated files list, because an instance's own check cannot see a firewall on the way to it.
 //!
-//! `problems/host/backends.rs` makes the problems. Invariants: a result changes nothing but reports. A backend is running, or
-//! is in exactly one queue. Connections begin at a bounded rate, however many backends there are or fail.
+//! `problems/host/backends.rs` makes the problems. Invariants: a result changes nothing but reports. A backend is running, is in
+//! exactly one queue, or has passed its only probe. Connections begin at a bounded rate, however many backends there are or fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Input;
 use super::sites::serving_member;
 use crate::config::entry::check::{CheckRule, CheckTarget, Method, Url};
+use crate::config::entry::file::Probing;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use crate::features::files::{Backend, Report};
@@ -42,6 +43,10 @@ pub(crate) struct Backends {
 struct State {
     failure: Option<Failure>,
     is_banned: bool,
+    /// Whether a file asks for it to be probed again after a success.
+    is_repeated: bool,
+    /// Whether it is in no queue, because none does.
+    is_done: bool,
 }
 
 /// The failures since the last success.
@@ -100,20 +105,23 @@ impl Backends {
     /// A backend that stays listed keeps its results and its turn. A new one is due at once.
     fn follow(&mut self, files: Report<'_>, now: Instant) {
         self.version = files.backends_version();
-        let listed: BTreeSet<&Backend> = files.backends().flat_map(|(_, backends)| backends).collect();
-
-        self.all.retain(|backend, _| listed.contains(&backend));
-        self.retries.retain(|(_, backend)| listed.contains(&backend));
-        self.queue.retain(|(_, backend)| listed.contains(&backend));
-
-        for backend in listed {
-            if self.all.contains_key(backend) {
-                continue;
+        let mut listed = BTreeMap::<&Backend, bool>::new();
+        for (_, probing, backends) in files.backends() {
+            for backend in backends {
+                *listed.entry(backend).or_default() |= probing == Probing::Repeated;
             }
-            self.all.insert(backend.clone(), State::default());
+        }
+        self.all.retain(|backend, _| listed.contains_key(&backend));
+        self.retries.retain(|(_, backend)| listed.contains_key(&backend));
+        self.queue.retain(|(_, backend)| listed.contains_key(&backend));
 
+        for (backend, is_repeated) in listed {
+            let is_due = self.all.get(backend).is_none_or(|state| state.is_done && is_repeated);
+            let state = self.all.entry(backend.clone()).or_default();
+            state.is_repeated = is_repeated;
+            state.is_done &= !is_due;
             // An attempt outlives the removal of its backend, because it still counts against the limit.
-            if !self.running.iter().any(|attempt| attempt.backend == *backend) {
+            if is_due && !self.running.iter().any(|attempt| attempt.backend == *backend) {
                 self.queue.insert((now, backend.clone()));
             }
         }
@@ -124,7 +132,8 @@ impl Backends {
         while self.paused_until <= now && self.running.len() < BACKEND_PROBES {
             let Some(backend) = self.take_due(now) else { return };
             if !is_expected(&backend, cx) {
-                self.all.insert(backend.clone(), State::default());
+                let state = self.all.get_mut(&backend).expect("a queued backend is listed");
+                *state = State { is_repeated: state.is_repeated, ..State::default() };
                 self.queue.insert((now + BACKEND_INTERVAL, backend));
                 continue;
             }
@@ -171,15 +180,16 @@ impl Backends {
         }
 
         match &state.failure {
-            None => self.queue.insert((began + BACKEND_INTERVAL, backend)),
-            Some(_) if state.is_down() => self.queue.insert((began + BACKEND_RECHECK, backend)),
-            Some(_) => self.retries.insert((began + BACKEND_RETRY, backend)),
-        };
+            None if !state.is_repeated => state.is_done = true,
+            None => _ = self.queue.insert((began + BACKEND_INTERVAL, backend)),
+            Some(_) if state.is_down() => _ = self.queue.insert((began + BACKEND_RECHECK, backend)),
+            Some(_) => _ = self.retries.insert((began + BACKEND_RETRY, backend)),
+        }
     }
 
     fn schedule(&mut self) {
         debug_assert_eq!(
-            self.all.len(),
+            self.all.values().filter(|state| !state.is_done).count(),
             self.retries.len()
                 + self.queue.len()
                 + self.running.iter().filter(|attempt| self.all.contains_key(&attempt.backend)).count(),

@@ -5,10 +5,13 @@
 //!
 //! Invariant: a copy equals the list that runs. Whatever applies a list from the disk removes its copy.
 
+use crate::config::entry::file::FileRule;
+use crate::config::generation::{Generation, Withdrawn};
 use crate::config::lists::{self, FileDefinition, FileSet, Lists, StoredEntry};
 use crate::config::raw::RawDuty;
 use crate::cx::Cx;
 use crate::cx::state_file::StateFile;
+use crate::io::FileContents;
 use crate::records::View;
 use crate::render::template::Template;
 use serde::{Deserialize, Serialize};
@@ -21,6 +24,8 @@ const MAGIC: &[u8] = b"villein refused 1\n";
 pub(crate) struct Refused {
     files: Option<HeldFiles>,
     duties: Option<HeldDuties>,
+    /// What the previous agent has left of its rollback, until the generated files start.
+    unfinished: Vec<Withdrawn>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -29,6 +34,15 @@ struct HeldFiles {
     running: FileSet,
     /// The files that a rollback has restored, as their paths are shown; empty if the change was never applied.
     restored: Vec<String>,
+    withdrawals: Vec<Withdrawal>,
+}
+
+/// A file that the failed change has added, until the rollback has given it these previous contents.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Withdrawal {
+    /// The place of its entry in the list that was taken back.
+    entry: u64,
+    contents: Option<FileContents>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -50,6 +64,7 @@ struct StoredFiles {
     /// For each entry, the name and the text of its template.
     templates: Vec<Option<(String, String)>>,
     restored: Vec<String>,
+    withdrawals: Vec<Withdrawal>,
 }
 
 impl Refused {
@@ -83,17 +98,59 @@ impl Refused {
     /// A refusal of what was taken back before leaves the record of that rollback.
     pub(crate) fn refuse_files(&mut self, on_disk: &FileSet, running: FileSet, cx: &mut Cx<'_>) {
         let restored = if self.has_files(on_disk) { self.restored().to_vec() } else { Vec::new() };
-        self.take_back_files(on_disk, running, restored, cx);
+        self.files = Some(HeldFiles { refused: on_disk.hash(), running, restored, withdrawals: Vec::new() });
+        self.save(cx);
     }
 
+    /// Records the switch from the `failed` entries and templates back to this generation.
     pub(crate) fn take_back_files(
         &mut self,
-        on_disk: &FileSet,
-        running: FileSet,
+        failed: &FileSet,
+        previous: &Generation,
         restored: Vec<String>,
         cx: &mut Cx<'_>,
     ) {
-        self.files = Some(HeldFiles { refused: on_disk.hash(), running, restored });
+        let running =
+            FileSet::new(previous.entries.iter().map(|entry| (&entry.rule, entry.template.clone())));
+        let withdrawals = previous.withdrawn.iter().filter_map(|Withdrawn { rule, contents }| {
+            let entry = failed.0.iter().position(|file| file.entry == *rule.spec())? as u64;
+            Some(Withdrawal { entry, contents: contents.clone().map(FileContents) })
+        });
+        self.files =
+            Some(HeldFiles { refused: failed.hash(), running, restored, withdrawals: withdrawals.collect() });
+        self.save(cx);
+    }
+
+    /// Takes the entries on disk at a start, because the files that they have added may not have been withdrawn yet.
+    pub(crate) fn find_unfinished(&mut self, on_disk: &[FileRule]) {
+        let withdrawals = self.files.iter().flat_map(|held| &held.withdrawals);
+        let found = withdrawals.filter_map(|Withdrawal { entry, contents }| {
+            let rule = on_disk.get(usize::try_from(*entry).ok()?)?.clone();
+            Some(Withdrawn { rule, contents: contents.clone().map(|contents| contents.0) })
+        });
+        self.unfinished = found.collect();
+    }
+
+    /// The generation with which the files start, if it is not the one on disk.
+    pub(crate) fn take_generation(&mut self, rules: &[FileRule]) -> Option<Generation> {
+        let withdrawn = std::mem::take(&mut self.unfinished);
+        let held = self.files.as_ref()?;
+        Some(Generation {
+            withdrawn,
+            is_rollback: !held.restored.is_empty(),
+            ..held.running.generation(rules)
+        })
+    }
+
+    pub(crate) fn has_withdrawals(&self) -> bool {
+        self.files.as_ref().is_some_and(|held| !held.withdrawals.is_empty())
+    }
+
+    /// They are done, and a later start must not touch files that have no entry.
+    pub(crate) fn forget_withdrawals(&mut self, cx: &mut Cx<'_>) {
+        if let Some(held) = &mut self.files {
+            held.withdrawals.clear();
+        }
         self.save(cx);
     }
 
@@ -123,14 +180,15 @@ impl Refused {
     pub(crate) fn decode(file: &[u8]) -> Option<Refused> {
         let stored: Stored = postcard::from_bytes(file.strip_prefix(MAGIC)?).ok()?;
         let mut refused = Refused::default();
-        if let Some(StoredFiles { refused: hash, entries, templates, restored }) = stored.files {
+        if let Some(StoredFiles { refused: hash, entries, templates, restored, withdrawals }) = stored.files {
             if entries.len() != templates.len() {
                 return None;
             }
             let files = lists::load(entries)?.into_iter().zip(templates).map(|(entry, template)| {
                 FileDefinition { entry, template: template.map(|(name, text)| Template::new(&name, &text)) }
             });
-            refused.files = Some(HeldFiles { refused: hash, running: FileSet(files.collect()), restored });
+            refused.files =
+                Some(HeldFiles { refused: hash, running: FileSet(files.collect()), restored, withdrawals });
         }
         if let Some((hash, entries)) = stored.duties {
             refused.duties = Some(HeldDuties { refused: hash, running: lists::load(entries)? });
@@ -146,6 +204,7 @@ impl Refused {
                 entries: lists::store(&held.running.entries()),
                 templates: templates.map(|template| template.map(|one| (one.name, one.text))).collect(),
                 restored: held.restored.clone(),
+                withdrawals: held.withdrawals.clone(),
             }
         });
         let duties = self.duties.as_ref().map(|held| (held.refused, lists::store(&held.running)));
@@ -193,8 +252,10 @@ mod tests {
                 refused: files_hash,
                 running: files(text),
                 restored: vec!["/a".to_owned()],
+                withdrawals: vec![Withdrawal { entry: 1, contents: Some(FileContents(text.into())) }],
             }),
             duties: Some(HeldDuties { refused: duties_hash, running: duties(text) }),
+            unfinished: Vec::new(),
         }
     }
 
@@ -211,6 +272,7 @@ mod tests {
     #[test]
     fn format_is_stable() {
         let file = b"villein refused 1\n\x01\x07\x01\x01\x04path\x00\x02/a\x01\x01\x01t\x01x\x01\x02/a\
+                     \x01\x01\x01\x01x\
                      \x01\x08\x01\x01\x04name\x00\x01x";
         assert_eq!(Refused::decode(file), Some(record("x", [7, 8])));
     }

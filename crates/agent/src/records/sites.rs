@@ -1,7 +1,8 @@
 //! Site checks: requests that this host sends to a site as its clients do, and to each host of the site's duty.
 //!
 //! They catch what no agent can know, such as a load balancer that listens on the wrong port. `problems/sites.rs` makes
-//! the problems. Invariants: a result changes nothing but reports. A host that is not expected to serve has no result.
+//! the problems. Invariants: a result changes nothing but reports, and whether
+//! the program of a generated file counts as running. A host that is not expected to serve has no result.
 
 use super::Input;
 use crate::config::entry::check::CheckRule;
@@ -38,6 +39,8 @@ pub(crate) struct Site {
     address: Target,
     /// The requests to the hosts of its duty.
     hosts: BTreeMap<Text, Target>,
+    /// The request to this host, if a generated file has `loaded`. It only tells a stopped program from one that refuses that question.
+    own: Target,
 }
 
 /// The results of one request.
@@ -106,6 +109,11 @@ impl Sites {
         self.all.iter()
     }
 
+    /// Whether the last request of a site check to this host has succeeded.
+    pub(crate) fn answer_here(&self) -> bool {
+        self.all.iter().any(|site| site.own.has_passed && site.own.failures == 0)
+    }
+
     /// The certificate of each site, by its name. A host whose certificate expires earlier follows as `SITE:HOST`.
     pub(crate) fn certificates(&self) -> Vec<(String, Validity)> {
         let mut all = Vec::new();
@@ -143,7 +151,13 @@ impl Sites {
 
 impl Site {
     fn new(check: SiteCheck, now: Instant) -> Site {
-        Site { check, next_round: now, address: Target::default(), hosts: BTreeMap::new() }
+        Site {
+            check,
+            next_round: now,
+            address: Target::default(),
+            hosts: BTreeMap::new(),
+            own: Target::default(),
+        }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -163,7 +177,7 @@ impl Site {
     }
 
     fn targets(&self) -> impl Iterator<Item = &Target> {
-        self.hosts.values().chain([&self.address])
+        self.hosts.values().chain([&self.address, &self.own])
     }
 
     fn on_tick(&mut self, duties: duties::Report<'_>, cx: &mut Cx<'_>) {
@@ -172,6 +186,15 @@ impl Site {
             return;
         }
         self.next_round = cx.clock.now + self.check.rule.every;
+
+        if cx.settings.dynamic.files.iter().any(|file| file.loaded.is_some()) {
+            let is_loopback = self.check.rule.method.url().is_some_and(|url| {
+                url.host == "localhost" || url.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+            });
+            self.own.start(&self.check.rule, (!is_loopback).then(|| cx.settings.node.addr.ip()), cx);
+        } else if self.own.running.is_none() {
+            self.own = Target::default();
+        }
 
         // A host without its cluster has probably lost its own network, and must not blame the site.
         if cx.stale.is_some() {
@@ -200,6 +223,10 @@ impl Site {
         mut result_of: impl FnMut(&mut Trial, &mut Cx<'_>) -> Option<Result<(), String>>,
     ) {
         let rule = &self.check.rule;
+        if let Some(result) = self.own.running.as_mut().and_then(|trial| result_of(trial, cx)) {
+            self.own.count(result, rule, cx.clock.now);
+        }
+
         let hosts = self.hosts.iter_mut().map(|(host, target)| (Some(host), target));
         for (host, target) in hosts.chain([(None, &mut self.address)]) {
             let Some(result) = target.running.as_mut().and_then(|trial| result_of(trial, cx)) else {

@@ -176,6 +176,11 @@ pub(crate) fn has_block(file: &[u8]) -> bool {
         .any(|line| is_mark(line.trim_ascii(), BEGIN) || is_mark(line.trim_ascii(), END))
 }
 
+/// The block of a file; all of it if the block's marks are damaged.
+pub(crate) fn own_lines(file: &[u8]) -> &[u8] {
+    block(file).map_or(file, |block| &file[block])
+}
+
 /// Whether a line is the mark, in any case and spacing. `# BEGIN villein-extra` belongs to another tool.
 fn is_mark(line: &[u8], mark: &str) -> bool {
     fn letters(line: &[u8]) -> impl Iterator<Item = u8> {

@@ -6,7 +6,6 @@
 mod ansible;
 pub mod duties;
 pub mod extras;
-pub(crate) mod given_templates;
 pub(crate) mod hosts;
 pub mod instances;
 pub(crate) mod keep_last;

@@ -3,6 +3,7 @@
 //! It is random, and no hash of the file, because everybody who can reach the program may read it, and the file may hold secrets.
 //! Its form is frozen: an agent reads it back from the file that an earlier release has written.
 
+use std::borrow::Cow;
 use std::fmt;
 
 /// The name of the variable in templates.
@@ -16,7 +17,7 @@ const DIGITS: usize = 16;
 
 /// One version of a file. It is displayed as `villein-` and 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Revision(pub(crate) u64);
+pub struct Revision(pub(crate) u64);
 
 impl Revision {
     /// What a template gets. Only its output shows whether the file needs a new revision.
@@ -25,6 +26,10 @@ impl Revision {
     /// The first revision in a file or in a program's answer.
     pub(crate) fn first_in(text: &[u8]) -> Option<Revision> {
         all_in(text).next().map(|(_, revision)| revision)
+    }
+
+    pub(crate) fn each_in(text: &[u8]) -> impl Iterator<Item = Revision> {
+        all_in(text).map(|(_, revision)| revision)
     }
 
     pub(crate) fn is_in(self, text: &[u8]) -> bool {
@@ -45,6 +50,15 @@ impl fmt::Display for Revision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}{:0DIGITS$x}", self.0)
     }
+}
+
+/// The text with the placeholder for each revision.
+pub(crate) fn without_revisions(text: &[u8]) -> Cow<'_, [u8]> {
+    let mut plain = Cow::Borrowed(text);
+    for (at, _) in all_in(text).filter(|(_, revision)| *revision != Revision::PLACEHOLDER) {
+        plain.to_mut()[at + PREFIX.len()..][..DIGITS].fill(b'0');
+    }
+    plain
 }
 
 /// Each revision with its position. The event loop searches files of many megabytes, so the search is vectorised.

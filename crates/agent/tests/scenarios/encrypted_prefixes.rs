@@ -92,6 +92,27 @@ fn only_the_generated_file_has_the_plain_values() {
 }
 
 #[test]
+fn file_that_every_user_can_read_never_gets_its_first_secret() {
+    let cluster = &mut initialized(&[keyless(), holder()]);
+    cluster.pass(seconds(3));
+    cluster.hosts[HOLDER].public.insert("/lb".to_owned());
+    assert_eq!(ask(cluster, HOLDER, "PUT kv/secret/db", "hunter2").body, "true");
+    cluster.pass(seconds(6));
+    assert_eq!(file(cluster, HOLDER), "default  2");
+    assert!(problems(cluster, HOLDER).contains("every user can read it"));
+
+    cluster.hosts[HOLDER].public.clear();
+    cluster.pass(seconds(20));
+    assert_eq!(file(cluster, HOLDER), "hunter2  2");
+
+    // The operator has opened a file whose secret is already there.
+    cluster.hosts[HOLDER].public.insert("/lb".to_owned());
+    assert_eq!(ask(cluster, HOLDER, "PUT kv/secret/db", "rotated").body, "true");
+    cluster.pass(seconds(3));
+    assert_eq!(file(cluster, HOLDER), "rotated  2");
+}
+
+#[test]
 fn watches_locks_and_transactions_work_as_without_encryption() {
     let cluster = &mut site();
     let index = ask(cluster, HOLDER, "GET kv/secret/db", "").index.expect("it exists");

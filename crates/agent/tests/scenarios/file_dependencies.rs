@@ -194,7 +194,7 @@ fn keep_last_skips_the_instances_with_may_fail() {
         let file = ConfigFile { path: "c.json".to_owned(), bytes: config.to_string().into() };
         cluster.give(at, Input::ConfigRead(Ok(vec![file].into())));
         cluster.pass(SECOND * 20);
-        cluster.hosts[0].file("/out").to_owned()
+        cluster.hosts[0].file("/out")
     };
 
     // Nothing listens on these ports.

@@ -191,17 +191,18 @@ fn the_original_contents_are_backed_up_once() {
     config.snapshot_path = Some("/s".into());
     let texts = [("/lb.j2", "{{ members | length }}\n"), ("/lb.cfg", "mine\n"), ("/etc/hosts", "mine\n")];
     let mut files = BTreeMap::from(texts.map(|(path, text)| (path.to_owned(), text.into())));
-    for kept in [Some("mine\n"), None] {
+    for (kept, edit) in [(Some("mine\n"), None), (None, Some("9\n"))] {
         let at = cluster.start_with(config.clone(), files);
         cluster.pass(SECOND);
         files = cluster.hosts[at].files.clone();
         assert_eq!(files["/lb.cfg"], "1\n");
         assert_eq!(files["/s.files"], "# Files that villein has written\n/etc/hosts\n/lb.cfg\n");
         assert_eq!(files.remove("/.lb.cfg.before-villein").as_deref(), kept.map(str::as_bytes));
+        assert_eq!(files.remove("/.lb.cfg.villein-edited").as_deref(), edit.map(str::as_bytes));
         assert_eq!(files.keys().filter(|path| !path.starts_with("/s.")).count(), 3);
         cluster.give(at, Input::Signal(Signal::Interrupt));
         cluster.pass(SECOND * 10);
-        // What villein itself wrote is not worth keeping.
+        // A later edit does not replace the original.
         files.insert("/lb.cfg".to_owned(), "9\n".into());
     }
     let log = cluster.log_since(0, 0);

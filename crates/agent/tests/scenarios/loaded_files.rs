@@ -2,6 +2,7 @@
 
 mod failing_reloads;
 mod later;
+mod processes;
 
 use crate::lab::cluster::Cluster;
 use crate::lab::proxy::{PORT, Proxy};
@@ -82,6 +83,11 @@ impl Site {
 
     fn file(&self) -> String {
         self.cluster.hosts[self.at].file("/lb.cfg")
+    }
+
+    /// A restored file has a revision of its own.
+    fn file_without_revision(&self) -> String {
+        self.file().split_once('\n').unwrap_or_default().1.to_owned()
     }
 
     fn write(&mut self, path: &str, text: &str) {
@@ -189,23 +195,24 @@ fn drain_returns_once_the_program_runs_the_new_revision() {
 }
 
 #[test]
-fn rejected_file_is_rolled_back_and_confirms_no_drain() {
+fn unconfirmed_file_is_restored_with_a_new_revision_and_confirms_no_drain() {
     for keys in [url(), command()] {
         let mut site = Site::new(&keys);
-        let good = site.file();
+        let (first, good) = (site.file(), site.file_without_revision());
         site.edit_template("REJECT");
-        site.pass(7);
-        assert_eq!((site.file(), site.codes().as_str()), (good, "bad file-failing"));
-        for words in
-            ["the program has rejected the file", "the previous file was restored", "read why in its log"]
-        {
+        site.pass(19);
+        assert!(site.file().contains("REJECT"));
+        site.pass(3);
+        assert_eq!((site.file_without_revision(), site.codes().as_str()), (good, "bad file-failing"));
+        assert!(site.runs_file() && site.file() != first);
+        for words in ["has not loaded the file in time", "the previous file was restored", "read its log"] {
             assert_has(&site.problems(), words);
         }
-        assert_has(&site.drain(), "rejected the file");
+        assert_has(&site.drain(), "has not loaded the file");
 
         site.pass(100);
         site.edit_template("");
-        site.pass(8);
+        site.pass(25);
         assert_eq!((site.codes(), site.blockers()), (String::new(), String::new()));
         assert!(site.runs_file() && !site.file().contains("server"));
     }
@@ -215,9 +222,7 @@ fn rejected_file_is_rolled_back_and_confirms_no_drain() {
 fn restart_of_the_program_during_a_long_wait_gets_the_old_file_back() {
     let mut site = Site::new(&url());
     site.edit_template("REJECT");
-    while site.log().matches("rejected the file").count() < 4 || !site.file().contains("REJECT") {
-        site.pass(1);
-    }
+
     site.pass(10);
     assert!(site.file().contains("REJECT"));
 
@@ -227,32 +232,58 @@ fn restart_of_the_program_during_a_long_wait_gets_the_old_file_back() {
 }
 
 #[test]
-fn signal_that_a_busy_program_ignores_is_no_rejection() {
+fn reload_does_not_follow_a_rollback_so_closely_that_the_program_ignores_it() {
     let mut site = Site::new(&url());
     site.proxy().busy_time = Duration::from_millis(200);
     site.edit_template("REJECT");
     site.pass(2);
-
-    // This round signals right after the rollback.
     site.edit_template("sound");
-    site.pass(6);
+    site.pass(21);
     assert!(site.runs_file() && site.file().ends_with("sound"));
-    assert_eq!(site.log().matches("rejected the file").count(), 1);
+    assert_eq!(site.log().matches("has not loaded the file").count(), 1);
 }
 
 #[test]
-fn slow_program_succeeds_at_a_retry_and_then_at_once() {
+fn slow_program_is_awaited_for_twice_its_slowest_load() {
     let mut site = Site::new(&url());
-    site.proxy().load_time = seconds(14);
-    site.begin_drain(false);
-    site.pass(60);
-    assert_eq!((site.log().matches("rejected the file").count(), site.codes().as_str()), (2, ""));
-    assert!(site.runs_file() && !site.file().contains("server"));
+    for (load_time, is_drained) in [(18, true), (34, false)] {
+        site.proxy().load_time = seconds(load_time);
+        site.begin_drain(!is_drained);
+        site.pass(load_time + 3);
+        assert!(site.runs_file() && site.file().contains("server") != is_drained);
+        assert!(!site.log().contains("cannot update"), "{}", site.log());
+    }
+}
 
-    site.begin_drain(true);
-    site.pass(20);
-    assert!(site.runs_file() && site.file().contains("server"));
-    assert_eq!(site.log().matches("rejected the file").count(), 2);
+#[test]
+fn load_that_outlasts_the_first_wait_succeeds_at_a_retry() {
+    let mut site = Site::new(&url());
+    site.proxy().load_time = seconds(30);
+    site.proxy().busy_time = seconds(30);
+    site.begin_drain(false);
+    site.pass(120);
+    assert_eq!((site.log().matches("has not loaded the file").count(), site.codes().as_str()), (1, ""));
+    assert!(site.runs_file() && !site.file().contains("server"));
+}
+
+#[test]
+fn change_of_a_second_file_is_confirmed_by_the_listener_of_the_first() {
+    let mut site = Site::new(&url());
+    let second = json!({"path": "/second.cfg", "template": "/second.j2", "reload": "reload-lb"});
+    site.config["files"].as_array_mut().unwrap().push(second);
+    site.write("/second.j2", "more");
+    site.proxy().is_deaf = true;
+    site.reload_agent();
+    site.pass(45);
+    assert_has(&site.problems(), "the new file was removed");
+
+    site.proxy().is_deaf = false;
+    site.pass(60);
+    assert_eq!(
+        (site.cluster.hosts[site.at].file("/second.cfg").as_str(), site.codes().as_str()),
+        ("more", "")
+    );
+    assert!(site.runs_file());
 }
 
 #[test]
@@ -286,21 +317,22 @@ fn first_listener_is_awaited() {
 #[test]
 fn template_that_has_killed_the_program_stays_out_across_restarts() {
     let mut site = Site::new(&url());
-    let good = site.file();
+    let good = site.file_without_revision();
     site.edit_template("CRASH");
-    site.pass(7);
-    assert_has(&site.problems(), "has rejected the file, and no longer answers");
+    site.pass(25);
+    assert_has(&site.problems(), "has rejected the file and ended");
 
     // Not even for a moment, because the program may start at any time.
     site.pass(30);
     site.restart_agent();
     site.pass(60);
-    assert_eq!((site.file(), site.proxy().count("reload")), (good.clone(), 0));
-    assert_has(&site.problems(), "is not running, and has rejected this template before");
+    assert_eq!((site.file_without_revision(), site.proxy().count("reload")), (good.clone(), 0));
+    assert_has(&site.problems(), "is not running, and has failed to load this template before");
 
     site.reload_agent();
     site.pass(10);
-    assert_eq!((site.file(), site.proxy().count("reload")), (good, 2), "the operator gets another attempt");
+    let attempt = (site.file_without_revision(), site.proxy().count("reload"));
+    assert_eq!(attempt, (good, 2), "the operator gets another attempt");
 
     site.edit_template("sound");
     site.pass(10);
@@ -309,11 +341,11 @@ fn template_that_has_killed_the_program_stays_out_across_restarts() {
 }
 
 #[test]
-fn rejection_ends_when_the_program_loads_the_template() {
+fn timeout_condemns_no_template() {
     let mut site = Site::new(&url());
     site.proxy().is_deaf = true;
     assert_ne!(site.drain(), "");
-    site.pass(5);
+    site.pass(25);
     site.proxy().is_deaf = false;
     site.pass(30);
     assert_eq!(site.codes(), "");
@@ -331,7 +363,7 @@ fn frozen_program_fails_the_reload_and_is_retried_when_it_thaws() {
         let mut site = Site::new(&keys);
         site.proxy().is_frozen = true;
         site.begin_drain(false);
-        site.pass(11);
+        site.pass(54);
         assert!(site.file().contains("server"));
         assert_has(&site.problems(), "the program is frozen");
         assert_ne!(site.blockers(), "");
@@ -361,7 +393,7 @@ fn template_without_the_revision_is_a_warning_and_keeps_following() {
 }
 
 #[test]
-fn doctor_suggests_the_key_for_haproxy_and_nginx() {
+fn doctor_explains_why_haproxy_or_nginx_is_not_confirmed() {
     for (keys, is_suggested) in [
         (json!({"reload": "systemctl try-reload-or-restart haproxy.service"}), true),
         (json!({"reload": "/usr/sbin/nginx -s reload"}), true),
@@ -369,7 +401,7 @@ fn doctor_suggests_the_key_for_haproxy_and_nginx() {
         (json!({"reload": "systemctl reload nginx", "loaded": "ask-lb"}), false),
     ] {
         let mut site = Site::new(&keys);
-        assert_eq!(site.doctor().contains("has no 'loaded'"), is_suggested, "{keys}");
+        assert_eq!(site.doctor().contains("no running HAProxy or nginx has it"), is_suggested, "{keys}");
         assert_eq!(site.codes(), "");
     }
 }

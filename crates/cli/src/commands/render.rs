@@ -14,14 +14,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_agent::config::entry::file::{self, ANY, MODE, PRIVATE_MODE, Plan};
 use villein_agent::cx::child::timeout::failure;
-use villein_agent::features::files::round::{Answer, Change, Round, Step};
+use villein_agent::features::files::update::{
+    Change, Decision, Event, Program, Purpose, Rendered, Step, Target, Task, Update, Wanted,
+};
 use villein_agent::io::ChildStatus;
+use villein_agent::io::processes::Observation;
 use villein_agent::model::host::Host;
 use villein_agent::render::extras::{Extras, Lookup, Values};
 use villein_agent::render::selector::{Choice, choose, omit_expelled};
 use villein_agent::render::template::Template;
 use villein_agent::render::{Form, OWN_PORT};
 use villein_agent::text::escape;
+use villein_core::time::Instant;
 use villein_host::fs::files;
 use villein_rpc::kv::{KvReply, KvRequest};
 use villein_rpc::request::MemberFilter;
@@ -157,8 +161,8 @@ fn deliver(
     }
     let mode = if has_values { PRIVATE_MODE } else { MODE };
     // A file named on the command line is replaced even if Villein did not write it.
-    let plan = Plan { path: path.to_owned(), mode, check: args.check.clone(), is_strange: false };
-    match see_through(Round::new([plan], args.reload.clone()), has_values, make).map_err(refused)? {
+    let plan = Plan { path: path.to_owned(), mode, check: args.check.clone() };
+    match see_through(plan, args.reload.clone(), has_values, make).map_err(refused)? {
         Change::Written => writeln!(out, "{} written", path.display())?,
         Change::None => writeln!(out, "{} is up to date", path.display())?,
     }
@@ -211,21 +215,33 @@ fn target(args: &RenderArgs) -> Option<&Path> {
     args.out.as_deref().filter(|path| !names.contains(path))
 }
 
-/// Runs a round to completion.
+/// Runs an update to its end. Only the success of `reload` confirms it, so it never waits.
 fn see_through(
-    mut round: Round,
+    plan: Plan,
+    reload: Option<Text>,
     has_values: bool,
     mut make: impl FnMut(Option<&[u8]>) -> Result<Vec<u8>, String>,
 ) -> Result<Change, String> {
+    let (mode, mut program) = (plan.mode, Program::default());
+    let task = Task { reload, purpose: Purpose::Request, may_repair: false, log: "its log" };
+    let mut update = Update::new(task, vec![Target::new(plan)]);
     loop {
-        let answer = match round.wish() {
-            Step::File(path, op) => Answer::Done(file_ops::work_on(&path, op)),
-            Step::Make(_, now) => Answer::Made(make(now)),
-            Step::Run(line) => Answer::Ran(run_shell(&line, has_values)),
+        let event = match update.step() {
+            Step::File { path, op, .. } => Event::File(file_ops::work_on(&path, op)),
+            Step::Render { present, .. } => {
+                Event::Rendered(Rendered::new(make(present).map(Wanted::Contents), mode))
+            }
+            Step::Check(line) => Event::Ran(run_shell(&line, has_values)),
+            Step::Reload(line) => Event::Ran(run_shell(line, has_values)),
+            Step::Observe => Event::Observed(Observation::default()),
+            Step::Ask(_) | Step::Pause(_) => unreachable!("there is no program to wait for"),
         };
-        if let Some(ends) = round.answer(answer) {
-            return ends.into_iter().next().expect("there is one file").change;
-        }
+        update = match update.handle(Instant::ORIGIN, event, &mut program) {
+            Decision::Continue(update) => update,
+            Decision::End(outcome) => {
+                return outcome.files.into_iter().next().expect("there is one file").change;
+            }
+        };
     }
 }
 

@@ -21,8 +21,6 @@ pub(super) enum Inspection {
     Directory(PathBuf),
     /// Which of these files give their secrets to every user.
     Exposure(SecretFiles),
-    /// Which of these files every user can read, even if they are empty.
-    Public(Vec<Vec<u8>>),
     /// Which containers have these files as mounts of their own.
     Mounts(Vec<Vec<u8>>),
     /// What the configuration on disk would do, with these flags of the agent.
@@ -35,10 +33,6 @@ impl Inspection {
     pub(super) fn perform(self) -> Input<'static> {
         match self {
             Inspection::Exposure(files) => Input::Inspected(exposure::find(&files).into()),
-            Inspection::Public(mut paths) => {
-                paths.retain(|path| files::is_world_readable(Path::new(OsStr::from_bytes(path))));
-                Input::Public(paths)
-            }
             Inspection::Mounts(paths) => Input::Mounts(mounts::find(&paths).into()),
             Inspection::Preflight(request, flags) => Input::Preflighted(reload::run(&request, &flags).into()),
             Inspection::Review(request, flags) => Input::Reviewed(review::run(&request, &flags).into()),

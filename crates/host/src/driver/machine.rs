@@ -111,7 +111,6 @@ impl Machine {
             Action::WriteReplica(frame) => self.replica.iter().for_each(|replica| replica.write(frame.0)),
             Action::StopReplica => self.replica = None,
             Action::CheckWritable(paths) => self.writers.check_writable(paths.to_vec()),
-            Action::FindPublic(paths) => self.writers.find_public(paths.to_vec()),
             Action::FindExposed(files) => self.writers.find_exposed(files),
             Action::Preflight(request) => self.answers.extend(self.writers.preflight(request)),
             Action::Review(request) => self.answers.extend(self.writers.review(request)),

@@ -250,10 +250,6 @@ impl Writers {
         self.inspect(Inspection::Writable(paths));
     }
 
-    pub(crate) fn find_public(&mut self, paths: Vec<Vec<u8>>) {
-        self.inspect(Inspection::Public(paths));
-    }
-
     pub(crate) fn find_exposed(&mut self, files: &SecretFiles) {
         self.inspect(Inspection::Exposure(files.clone()));
     }

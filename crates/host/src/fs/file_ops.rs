@@ -12,7 +12,7 @@ use std::fs::TryLockError;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use villein_agent::features::files::round::is_sidecar;
+use villein_agent::features::files::update::sidecars::is_sidecar;
 use villein_agent::io::{FileOp, Overwrite, Tail};
 
 /// Does something with a file that other programs read. Returns the contents of a file that was read, if it exists, or
@@ -23,7 +23,8 @@ pub fn work_on(path: &Path, op: FileOp<'_>) -> Result<Option<Vec<u8>>, String> {
     match op {
         FileOp::Read if is_sidecar(path) => return sidecar::read(path),
         FileOp::Keep(bytes) if is_sidecar(path) => sidecar::write(path, bytes.0, &|_| Ok(()))?,
-        FileOp::Read => return read(limits::SHARED_FILE),
+        FileOp::Read | FileOp::Peek => return read(limits::SHARED_FILE),
+        FileOp::TestPublic => return Ok(super::files::is_world_readable(path).then(Vec::new)),
         FileOp::ReadTemplate { target } => {
             check_distinct(path, target)?;
             return read(limits::FILE);

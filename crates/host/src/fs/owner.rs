@@ -44,10 +44,12 @@ pub(crate) fn work_on(path: &Path, op: FileOp<'_>, ownership: &Ownership) -> Res
     let refused = |error: io::Error| path_error("open", path, &error);
 
     match op {
-        FileOp::Read => {
+        FileOp::Read | FileOp::Peek => {
             let opened = existing(Entry::named(path).and_then(|entry| open(&entry)));
             let Some(file) = opened.map_err(refused)? else { return Ok(None) };
-            apply(&file).map_err(|failure| failure.message(path))?;
+            if op == FileOp::Read {
+                apply(&file).map_err(|failure| failure.message(path))?;
+            }
             read_whole(&file, path, limits::FILE).map(Some)
         }
         FileOp::Keep(draft) => sidecar::write(path, draft.0, &apply).map(|()| None),

@@ -69,6 +69,7 @@ enum Answer {
     File(FileId, Option<Vec<u8>>),
     Probed(ChildId),
     Rendered(RenderId),
+    Observed(u64),
     Synced(SyncTarget),
     Config,
 }
@@ -170,8 +171,9 @@ impl IsolatedAgent {
                     self.give_one(Input::File { id, result: Ok(bytes.map(FileContents)) });
                 }
                 Answer::Rendered(id) => {
-                    self.give_one(Input::Rendered { id, output: RenderOutput::default() })
+                    self.give_one(Input::Rendered { id, output: RenderOutput::default() });
                 }
+                Answer::Observed(id) => self.give_one(Input::Observed { id, observation: Box::default() }),
                 Answer::Probed(id) => {
                     let (status, output) = (ChildStatus::Exited(0), &b"HTTP/1.1 200 OK"[..]);
                     self.give_one(Input::ChildExited { id, status, output, output_total: 15 });
@@ -314,6 +316,7 @@ impl IsolatedAgent {
                 None
             }
             Action::Render { id, .. } => Some(Answer::Rendered(id)),
+            Action::Observe { id, .. } => Some(Answer::Observed(id)),
             Action::Save { id, .. } => Some(Answer::Saved(id)),
             Action::Sync(target) => Some(Answer::Synced(target)),
             Action::ReadConfig(_) => Some(Answer::Config),

@@ -169,6 +169,13 @@ impl Method {
         if let Method::Http(url, _) | Method::Tcp(url) | Method::Grpc(url) = self { Some(url) } else { None }
     }
 
+    pub(crate) fn url(&self) -> Option<&Url> {
+        match self {
+            Method::Tcp(url) | Method::Http(url, _) | Method::Grpc(url) => Some(url),
+            _ => None,
+        }
+    }
+
     /// Evaluates the output of a probe on the host with the address `own`. `Err` is one line.
     pub fn judge(&self, output: &[u8], own: IpAddr) -> Result<(), String> {
         match self {

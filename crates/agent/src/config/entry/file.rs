@@ -62,9 +62,20 @@ pub(crate) enum Source {
 
 /// How a program is asked for the revision that it runs.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum RevisionSource {
+pub enum RevisionSource {
+    /// The body of the response has it.
     Url(Url),
+    /// The output has it.
     Command(Text),
+}
+
+/// Whether this host connects to the backends that a file lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Probing {
+    Never,
+    /// When a backend enters the file, and again while that fails.
+    Once,
+    Repeated,
 }
 
 impl FileRule {
@@ -129,14 +140,22 @@ impl FileRule {
         self.spec.in_place == Some(true)
     }
 
-    /// Whether this host connects to the backends that the file lists.
-    pub(crate) fn probes_backends(&self) -> bool {
-        self.spec.probe_backends == Some(true)
+    pub(crate) fn probing(&self) -> Probing {
+        match self.spec.probe_backends {
+            Some(true) => Probing::Repeated,
+            None if self.has_program() && matches!(self.source, Source::Template(_)) => Probing::Once,
+            _ => Probing::Never,
+        }
     }
 
-    /// Whether its entry has an `owner` or a `group`.
-    pub(crate) fn has_owner(&self) -> bool {
-        self.ownership.as_ref().is_some_and(Ownership::has_owner)
+    /// Whether its entry keeps other users from reading it.
+    pub(crate) fn is_declared_private(&self) -> bool {
+        self.has_mode() && self.plan.mode & 0o004 == 0
+    }
+
+    /// Whether its entry lets every user read it.
+    pub(crate) fn is_declared_public(&self) -> bool {
+        self.has_mode() && !self.is_declared_private()
     }
 
     /// Whether its entry says who may read it.
@@ -192,7 +211,7 @@ pub(crate) fn parse(spec: &RawFile) -> Result<FileRule, Diagnostic> {
     Ok(FileRule {
         choice: Choice::with(filter, spec.service.as_ref())
             .map_err(|why| Diagnostic::fatal("service", why))?,
-        plan: Plan { path, mode, check: given(&spec.check), is_strange: false },
+        plan: Plan { path, mode, check: given(&spec.check) },
         reload: given(&spec.reload),
         loaded: given(&spec.loaded).map(|text| revision_source(&text, &source)).transpose()?,
         at_least: at_least.map_err(|_| Diagnostic::fatal("at_least", "must not be negative"))?,
@@ -369,8 +388,6 @@ pub struct Plan {
     pub mode: u32,
     /// Command that must accept the new contents; `{}` stands for the path of a file that holds them.
     pub check: Option<Text>,
-    /// Whether the file may be somebody else's. Then its contents are kept in a file beside it, once.
-    pub is_strange: bool,
 }
 
 impl Entry for RawFile {

@@ -135,6 +135,13 @@ impl<'a> Report<'a> {
         self.0.standby_failure(duty).is_some()
     }
 
+    /// Whether the guard of this duty runs, and has nothing against its check.
+    pub(crate) fn passes_check(self, duty: &Text) -> bool {
+        let guards = &self.0.guards;
+        guards.states().any(|state| state.name == *duty && state.state == Ability::Able)
+            && guards.degraded().all(|(name, _)| name != duty)
+    }
+
     /// The certificates that the checks of duties have seen.
     pub(crate) fn certificates(self) -> impl Iterator<Item = (&'a Text, Validity)> {
         self.0.guards.certificates()

@@ -1,10 +1,12 @@
-//! The backends that a file with `probe_backends` lists. `records/backends.rs` connects to them.
+//! The backends that a file lists. `records/backends.rs` connects to them.
 //!
 //! Invariant: a backend was given to the template, and its address and port are in the output. So a peer can direct a
 //! connection only to where the file sends traffic anyway.
 
-use crate::config::entry::file::FileRule;
+use super::loaded::mentions;
+use crate::config::entry::file::{FileRule, Probing};
 use crate::io::is_link_local;
+use crate::limits::BACKENDS_PROBED_ONCE;
 use crate::model::host::Host;
 use crate::model::service::Services;
 use crate::render::mentions::Mentions;
@@ -43,8 +45,26 @@ impl Listing {
     }
 }
 
-/// The backends in the output of a template that was given these hosts, and has read the services with these names.
-pub(super) fn listed<'a>(
+/// The backends to probe in the output of a template that was given these hosts, and has read the services with these names.
+pub(super) fn to_probe<'a>(
+    rule: &FileRule,
+    given: (impl Iterator<Item = &'a Host>, &Names),
+    output: &[u8],
+    services: &Services,
+) -> Option<BTreeSet<Backend>> {
+    match rule.probing() {
+        Probing::Never => None,
+        Probing::Repeated => Some(listed(rule, given, output, services)),
+        // A TCP connection says nothing about a backend for UDP, and nobody has asked for that warning.
+        Probing::Once if mentions(output, b"udp") => Some(BTreeSet::new()),
+        Probing::Once => {
+            let all = listed(rule, given, output, services);
+            Some(if all.len() <= BACKENDS_PROBED_ONCE { all } else { BTreeSet::new() })
+        }
+    }
+}
+
+fn listed<'a>(
     rule: &FileRule,
     (hosts, names): (impl Iterator<Item = &'a Host>, &Names),
     output: &[u8],

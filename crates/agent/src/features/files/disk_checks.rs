@@ -1,13 +1,13 @@
-//! Runs `check` on the files with `loaded` as they are on the disk, to find what would stop their program's next start.
+//! Runs `check` on the files as they are on the disk, to find what would stop their program's next start. Only the files
+//! whose loads the agent can confirm are checked.
 //!
 //! A check may take minutes, so it runs beside the rounds and delays none.
 //! Invariant: a result counts only if no round has rendered other contents meanwhile.
 
 use super::file::GeneratedFile;
-use super::group::command_result;
 use super::groups::Groups;
-use super::program::Version;
-use super::round::check_command;
+use super::operations::command_result;
+use super::update::sidecars::check_command;
 use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
 use crate::cx::ids::ChildOwner;
@@ -29,7 +29,7 @@ pub(super) struct DiskChecks {
 struct Run {
     path: PathBuf,
     command: Command,
-    made: Option<Version>,
+    made: Option<u64>,
 }
 
 impl DiskChecks {
@@ -38,7 +38,7 @@ impl DiskChecks {
         let running = self.running.as_ref().map(|run| &run.path);
         let files = groups.files().filter(|file| is_checked(file) && Some(&file.rule.plan.path) != running);
         let due = |file: &GeneratedFile| {
-            if file.program.check_failure.is_some() { now } else { now + DISK_CHECK_SOON }
+            if file.disk.check_failure.is_some() { now } else { now + DISK_CHECK_SOON }
         };
         self.queue = files.map(|file| (due(file), file.rule.plan.path.clone())).collect();
     }
@@ -82,12 +82,12 @@ impl DiskChecks {
     fn begin(&mut self, path: PathBuf, groups: &Groups, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
         match groups.idle_files().find(|file| file.rule.plan.path == path) {
-            Some(file) if file.program.on_disk.is_some() => {
+            Some(file) if file.disk.exists && file.disk.is_confirmable => {
                 let line = check_command(file.rule.plan.check.as_deref().unwrap_or_default(), &path);
                 let command = Command::start(ChildOwner::Files, &line, FILE_COMMAND, cx);
-                self.running = Some(Run { path, command, made: file.program.made.clone() });
+                self.running = Some(Run { path, command, made: file.disk.made });
             }
-            // A file that waits for its first members does not exist yet.
+            // The file may wait for its first members, and its program may not have been seen yet.
             Some(_) => _ = self.queue.insert((now + DISK_CHECK_SOON, path)),
             None => _ = self.queue.insert((now + DISK_CHECK_POSTPONED, path)),
         }
@@ -96,13 +96,13 @@ impl DiskChecks {
     fn end(&mut self, result: Result<(), String>, groups: &mut Groups, cx: &mut Cx<'_>) {
         let Some(Run { path, made, .. }) = self.running.take() else { return };
         let Some(file) = find(groups, &path).filter(|file| is_checked(file)) else { return };
-        let is_outdated = file.program.made.as_ref().is_some_and(|now| made.is_none_or(|made| !made.is(now)));
+        let is_outdated = file.disk.made != made;
 
         let pause = match result {
             // The round has checked its own contents, so nothing is lost while a file keeps changing.
             _ if is_outdated => DISK_CHECK_SOON,
             Ok(()) => {
-                if file.program.check_failure.take().is_some() {
+                if file.disk.check_failure.take().is_some() {
                     cx.log(Level::Info, "agent", &format!("file {} passes its check again", file.shown()));
                 }
                 DISK_CHECK_INTERVAL
@@ -117,7 +117,7 @@ impl DiskChecks {
 }
 
 fn is_checked(file: &GeneratedFile) -> bool {
-    file.rule.loaded.is_some() && file.rule.plan.check.is_some()
+    file.rule.has_program() && file.rule.plan.check.is_some()
 }
 
 fn find<'a>(groups: &'a mut Groups, path: &Path) -> Option<&'a mut GeneratedFile> {
@@ -126,10 +126,10 @@ fn find<'a>(groups: &'a mut Groups, path: &Path) -> Option<&'a mut GeneratedFile
 
 fn report_failure(file: &mut GeneratedFile, why: &str, cx: &mut Cx<'_>) {
     let why = format!("check: {}", escape::line(why.as_bytes()));
-    let known = file.program.check_failure.take();
+    let known = file.disk.check_failure.take();
     if known.is_none() {
         let text = format!("file {} would stop the next start of its program: {why}", file.shown());
         cx.log(Level::Warn, "agent", &text);
     }
-    file.program.check_failure = Some((known.map_or(cx.clock.now, |(since, _)| since), why));
+    file.disk.check_failure = Some((known.map_or(cx.clock.now, |(since, _)| since), why));
 }

@@ -1,12 +1,13 @@
 //! One generated file: its state, and what is logged about it. A [`Job`](super::job::Job) renders its contents.
 
+mod disk;
 pub(super) mod draft;
 mod making;
 mod pending;
-mod revision;
 
 pub(super) use self::pending::Rendering;
 
+use self::disk::Disk;
 use self::pending::Pending;
 use super::Lost;
 use super::backends::Listing;
@@ -15,10 +16,9 @@ use super::causes::Causes;
 use super::dependencies::Dependencies;
 use super::loaded::Loaded;
 use super::lookups::{Lack, Lookups};
-use super::program::Program;
 use super::report::{Blocker, FileReport, FileState, HoldReason, summary};
-use super::round::{Change, End, fingerprint};
 use super::schedule::Urgency;
+use super::update::{Change, FileOutcome};
 use super::wanted_services::ServiceLookups;
 use crate::config::entry::file::{FileRule, Source};
 use crate::cx::Cx;
@@ -28,7 +28,6 @@ use crate::model::contact::StaleReason;
 use crate::model::host::Distances;
 use crate::model::records::of_member;
 use crate::model::service::{Provider, ServiceName, Services, changes};
-use crate::render::given_templates::GivenTemplate;
 use crate::render::template::Template;
 use crate::render::{Form, hosts};
 use crate::text::escape;
@@ -52,9 +51,6 @@ pub(super) struct GeneratedFile {
     /// The services that its text names. Finding them compiles it, so that is done only when it changes.
     named_services: BTreeSet<String>,
     template_use: TemplateUse,
-    /// Set while the template on the disk may be one that `villein reload` has refused or taken back. Not even a failure then
-    /// has it read.
-    is_template_pinned: bool,
     /// Reason why the file stays as it is, if it was logged.
     held_for: Option<HoldReason>,
     /// Why the last attempt to write it has failed.
@@ -68,8 +64,6 @@ pub(super) struct GeneratedFile {
     /// Number of members in the contents that were made last, and their distances there.
     members: usize,
     distances: Distances,
-    /// Fingerprint of these contents.
-    made: Option<String>,
     /// State of the member table of which they were made, and the last one for which the file is right.
     pub(super) made_of: u64,
     right_for: Option<u64>,
@@ -80,7 +74,7 @@ pub(super) struct GeneratedFile {
     /// Used only for templates, because the formats route no traffic.
     loaded: Loaded,
     pub(super) backends: Listing,
-    pub(super) program: Program,
+    pub(super) disk: Disk,
     /// The services that its template has read last. The next render begins with those.
     names: Names,
     /// Which of them were offered then; `None` unless that render has seen the present state of the cluster.
@@ -99,13 +93,14 @@ pub(super) struct GeneratedFile {
     pub(super) report: FileReport,
 }
 
-/// What the next round does about the template.
+/// What the next update does about the template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TemplateUse {
     Read,
+    /// It was read from the disk, and no update has succeeded with it yet. A failure has it read again, in case it was corrected.
+    Try,
+    /// It is part of the running generation, which only a reload changes.
     Keep,
-    /// The last round has failed, and the error may be in the template.
-    Retry,
 }
 
 /// How far a file has followed the last change of its inputs.
@@ -127,7 +122,6 @@ impl GeneratedFile {
             template: None,
             named_services: BTreeSet::new(),
             template_use: TemplateUse::Read,
-            is_template_pinned: false,
             held_for: None,
             fault: None,
             lack: None,
@@ -135,14 +129,13 @@ impl GeneratedFile {
             warnings: Arc::default(),
             members: 0,
             distances: Distances::default(),
-            made: None,
             made_of: 0,
             right_for: None,
             made_stale: None,
             written: None,
             loaded: Loaded::default(),
             backends: Listing::default(),
-            program: Program::default(),
+            disk: Disk::default(),
             names: Names::default(),
             service_lookups: None,
             dependencies: None,
@@ -177,7 +170,7 @@ impl GeneratedFile {
                 self.outdate();
             }
             // Any change leads to a round now, but only the services that it has read are likely causes.
-            None if self.made.is_some() => _ = self.new_causes.add_instances(change, is_read),
+            None if self.disk.made.is_some() => _ = self.new_causes.add_instances(change, is_read),
             _ => {}
         }
     }
@@ -219,7 +212,7 @@ impl GeneratedFile {
 
     /// Whether a round need not render it, given that it holds these contents.
     pub(super) fn is_unaffected(&self, now: Option<&[u8]>, cx: &Cx<'_>) -> bool {
-        self.is_settled(cx) && self.made == now.map(fingerprint)
+        self.is_settled(cx) && self.has_made(now)
     }
 
     /// Declares it right for the present if no change has affected it. A drain waits for that.
@@ -235,25 +228,10 @@ impl GeneratedFile {
         }
     }
 
-    /// Takes the contents that the file's reader has loaded last, and those that it has now.
-    pub(super) fn on_read(&mut self, loaded: Option<&[u8]>, now: Option<&[u8]>) {
-        if self.rule.has_program() {
-            self.program.on_disk = now.map(|now| self.program.identify(now));
-        }
-        if matches!(self.rule.source, Source::Template(_)) {
-            self.loaded.on_read(loaded.unwrap_or_default());
-        }
-    }
-
     /// The template that must be read before the contents can be made.
     pub(super) fn unread_template(&self) -> Option<&Path> {
-        let is_due = match self.template_use {
-            TemplateUse::Read => true,
-            TemplateUse::Keep => false,
-            TemplateUse::Retry => !self.is_template_pinned || self.template.is_none(),
-        };
         match &self.rule.source {
-            Source::Template(path) if is_due => Some(path),
+            Source::Template(path) if self.template_use == TemplateUse::Read => Some(path),
             _ => None,
         }
     }
@@ -270,32 +248,31 @@ impl GeneratedFile {
     pub(super) fn take_template(&mut self, read: Result<Option<Vec<u8>>, String>) -> Result<(), String> {
         self.lack = None;
         let Source::Template(path) = &self.rule.source else { return Ok(()) };
-        // This stays if the template is unusable.
-        self.template_use = TemplateUse::Retry;
         let bytes = read?.ok_or_else(|| format!("open {}: no such file or directory", path.display()))?;
-        self.adopt_template(GivenTemplate { template: Template::read(path, &bytes)?, is_pinned: false });
+        self.set_template(Some(Template::read(path, &bytes)?));
+        self.template_use = TemplateUse::Try;
         Ok(())
     }
 
-    pub(super) fn adopt_template(&mut self, GivenTemplate { template, is_pinned }: GivenTemplate) {
+    /// Takes the template of another generation. Without one, the next update reads it from the disk.
+    pub(super) fn set_template(&mut self, template: Option<Template>) {
+        self.pending = None;
+        let Some(template) = template else {
+            self.template_use = TemplateUse::Read;
+            return;
+        };
+
         if self.template.as_ref() != Some(&template) {
             self.lookups = template.reads_values().then(|| Lookups::new(&template));
             self.named_services = template.named_services();
         }
         self.template = Some(template);
         self.template_use = TemplateUse::Keep;
-        self.is_template_pinned |= is_pinned;
     }
 
-    /// Has the next round read the template again.
-    pub(super) fn expire_template(&mut self) {
-        self.template_use = TemplateUse::Read;
-        self.is_template_pinned = false;
-    }
-
-    /// Keeps the present template until the next reload, or the one that the last reload has yet to read.
-    pub(super) fn pin_template(&mut self) {
-        self.is_template_pinned = true;
+    /// An update has succeeded with its template.
+    pub(super) fn keep_template(&mut self) {
+        self.template_use = TemplateUse::Keep;
     }
 
     /// The template that it was last made from, or is about to be.
@@ -337,7 +314,7 @@ impl GeneratedFile {
             Source::Template(_) => {
                 let shows_distances =
                     self.template.as_ref().is_some_and(|template| template.text.contains("rtt_ms"));
-                shows_distances && self.made.as_ref() == Some(&fingerprint(now))
+                shows_distances && self.has_made(Some(now))
             }
         }
     }
@@ -357,25 +334,32 @@ impl GeneratedFile {
         self.report.state = Some(FileState::Held(reason));
     }
 
-    /// Whether another attempt is worth while after this end. What is lacking comes only by a change.
-    pub(super) fn has_failed(&self, end: &End) -> bool {
-        end.change.is_err() && self.lack.is_none()
+    /// The member list can be trusted again. The update that begins now may take long, and must not show the old reason.
+    pub(super) fn end_stale_hold(&mut self) {
+        self.report.state.take_if(|state| matches!(state, FileState::Held(HoldReason::Stale(_))));
+    }
+
+    /// Whether the last attempt to make its contents has lacked something that only a change can bring.
+    pub(super) fn is_lacking(&self) -> bool {
+        self.lack.is_some()
+    }
+
+    /// Whether its last update has succeeded, but was made before this state of the member table.
+    pub(super) fn lags_behind(&self, changes: u64) -> bool {
+        matches!(self.report.state, Some(FileState::Current { .. })) && !self.is_right_for(changes)
     }
 
     /// Tells what has become of the file. After a failure it is tried again after a pause.
-    pub(super) fn end(&mut self, end: End, pause: Duration, cx: &mut Cx<'_>) {
+    pub(super) fn end(&mut self, end: FileOutcome, pause: Duration, cx: &mut Cx<'_>) {
         let (name, members) =
             (self.shown(), (!matches!(self.rule.source, Source::Key(_))).then_some(self.members));
-        if let Some(kept) = &end.kept {
-            let kept = escape::line(kept.as_os_str().as_encoded_bytes());
-            cx.log(
-                Level::Warn,
-                "agent",
-                &format!("file {name} was not generated by villein: saved a backup as {kept}"),
-            );
+        // An attempt that was left out has the fault of the last one.
+        let rejection_pause = self.rejection_pause(cx.clock.now);
+        let was_tried = end.fault.is_some() || end.change.is_ok() || rejection_pause.is_none();
+        if was_tried {
+            self.report.reload_fault = end.fault;
         }
-        self.loaded.on_round_ended(end.change.is_ok());
-        self.backends.on_round_ended(end.change.is_ok());
+
         match end.change {
             Ok(change) => {
                 let causes = std::mem::take(&mut self.rendered_causes);
@@ -383,7 +367,7 @@ impl GeneratedFile {
                     let text = format!("file {name} written with {}{causes}", summary(members));
                     cx.log(Level::Info, "agent", &text);
                     self.written = Some(cx.clock);
-                    self.program.check_failure = None;
+                    self.disk.check_failure = None;
                     if cx.settings.dynamic.tls.iter().any(|files| files.uses(&self.rule.plan.path)) {
                         cx.emit(Effect::TlsFileWritten(self.rule.plan.path.clone()));
                     }
@@ -409,14 +393,19 @@ impl GeneratedFile {
                 }
             }
             Err(why) => {
-                if self.template_use == TemplateUse::Keep {
-                    self.template_use = TemplateUse::Retry;
+                if self.template_use == TemplateUse::Try {
+                    self.template_use = TemplateUse::Read;
                 }
                 self.dependencies = None;
                 let why = escape::line(why.as_bytes()).into_owned();
-                let again = gotext::duration(pause);
-                let text = format!("cannot update file {name}: {why}; retrying in {again}");
-                cx.log(Level::Warn, "agent", &text);
+                if was_tried {
+                    let again = gotext::duration(rejection_pause.unwrap_or(pause));
+                    cx.log(
+                        Level::Warn,
+                        "agent",
+                        &format!("cannot update file {name}: {why}; retrying in {again}"),
+                    );
+                }
                 let since = self.report.failure.take().map_or(cx.clock.now, |(since, _)| since);
                 self.report.failure = Some((since, why.clone()));
                 self.report.state = Some(FileState::Failed { at: cx.clock, why: why.clone() });

@@ -4,8 +4,11 @@
 //! to another group: the old round could otherwise roll back what the new one has written.
 
 use super::file::GeneratedFile;
-use super::group::{Group, Reader};
+use super::group::{Group, Reader, Share};
 use super::manifest::Manifest;
+use super::update::{Purpose, Revisions};
+use crate::config::entry::file::FileRule;
+use crate::config::generation::Withdrawn;
 use crate::cx::Cx;
 use crate::limits::FILE_ROUNDS;
 use crate::model::contact::StaleReason;
@@ -26,9 +29,23 @@ pub(super) struct Groups {
     moved: BTreeSet<PathBuf>,
     /// The doubt under which the queue was made.
     stale: Option<StaleReason>,
+    revisions: Revisions,
 }
 
 impl Groups {
+    pub(super) fn new(seed: [u8; 32]) -> Groups {
+        Groups { revisions: Revisions::new(seed), ..Groups::default() }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Group> {
+        self.all.iter()
+    }
+
+    /// Each file with its group.
+    pub(super) fn members(&self) -> impl Iterator<Item = (&Group, &GeneratedFile)> {
+        self.all.iter().flat_map(|group| group.files.iter().map(move |file| (group, file)))
+    }
+
     pub(super) fn files(&self) -> impl Iterator<Item = &GeneratedFile> {
         self.all.iter().flat_map(|group| &group.files)
     }
@@ -42,14 +59,10 @@ impl Groups {
         self.all.iter().filter(|group| !group.is_busy()).flat_map(|group| &group.files)
     }
 
-    /// The files whose round has ended since the last call.
-    pub(super) fn take_ended(&mut self) -> impl Iterator<Item = &GeneratedFile> {
+    /// The groups whose update has ended since the last call.
+    pub(super) fn take_ended(&mut self) -> impl Iterator<Item = &Group> {
         let all = &self.all;
-        std::mem::take(&mut self.ended).into_iter().flat_map(move |at| &all[at].files)
-    }
-
-    pub(super) fn have_caught_up(&self) -> bool {
-        self.all.iter().all(Group::has_caught_up)
+        std::mem::take(&mut self.ended).into_iter().map(move |at| &all[at])
     }
 
     /// The groups whose round is under way.
@@ -62,22 +75,35 @@ impl Groups {
         self.all.iter_mut().flat_map(|group| std::mem::take(&mut group.files))
     }
 
-    /// Takes up these files, for which a round is due now. The round of a group that has none any more comes to its end.
-    pub(super) fn restart(&mut self, files: Vec<GeneratedFile>, now: Instant) {
+    /// Takes up the files of a generation, for which an update is due now. A group that has none any more ends its update.
+    pub(super) fn restart(
+        &mut self,
+        files: Vec<GeneratedFile>,
+        withdrawn: Vec<Withdrawn>,
+        purpose: Purpose,
+        now: Instant,
+    ) {
         let mut places: BTreeMap<Reader, usize> =
             self.all.iter().map(|group| group.reader().clone()).zip(0..).collect();
-        let mut sorted: BTreeMap<usize, Vec<GeneratedFile>> = BTreeMap::new();
-        for file in files {
-            let at = *places.entry(Reader::of(&file.rule)).or_insert_with_key(|reader| {
-                self.all.push(Group::new(reader.clone(), now));
+        let mut place = |reader| {
+            *places.entry(reader).or_insert_with_key(|reader| {
+                self.all.push(Group::new(reader.clone(), self.revisions.fork(), now));
                 self.all.len() - 1
-            });
-            sorted.entry(at).or_default().push(file);
+            })
+        };
+
+        let mut shares: BTreeMap<usize, Share> = BTreeMap::new();
+        for file in files {
+            shares.entry(place(Reader::of(&file.rule))).or_default().files.push(file);
         }
-        for (at, files) in sorted {
-            self.all[at].restart(files, now);
+        for file in withdrawn {
+            shares.entry(place(Reader::of(&file.rule))).or_default().withdrawn.push(file);
         }
-        self.all.retain(|group| group.is_busy() || !group.files.is_empty());
+        for (at, group) in self.all.iter_mut().enumerate() {
+            group.restart(shares.remove(&at).unwrap_or_default(), purpose, now);
+        }
+
+        self.all.retain(|group| group.is_busy() || !group.is_empty());
         self.ended.clear();
         self.moved = self.find_moved();
         self.change(|_| {});
@@ -134,10 +160,10 @@ impl Groups {
 
     fn place(&mut self, at: usize) {
         let group = &self.all[at];
-        let is_moved = |file: &GeneratedFile| self.moved.contains(&file.rule.plan.path);
+        let is_moved = |rule: &FileRule| self.moved.contains(&rule.plan.path);
         if group.is_busy() {
             self.busy.push(at);
-        } else if !group.files.is_empty() && (self.moved.is_empty() || !group.files.iter().any(is_moved)) {
+        } else if !group.is_empty() && (self.moved.is_empty() || !group.rules().any(is_moved)) {
             self.queue.extend(group.deadline().map(|due| (due, at)));
         }
     }

@@ -36,14 +36,21 @@ impl Loaded {
         }
     }
 
-    pub(super) fn on_made(&mut self, members: BTreeSet<Text>, revision: Option<Revision>) {
-        if let Some(revision) = revision.filter(|new| self.revisions.iter().all(|(known, _)| known != new)) {
-            if self.revisions.len() == REVISIONS_KNOWN {
-                self.revisions.pop_front();
-            }
-            self.revisions.push_back((revision, members.clone()));
-        }
+    pub(super) fn on_made(&mut self, members: BTreeSet<Text>) {
         self.next = Some(members);
+    }
+
+    /// Takes the revision that an update has left in the file.
+    pub(super) fn on_revision(&mut self, revision: Revision) {
+        let Contents::Members(present) = &self.present else { return };
+        if self.revisions.iter().any(|(known, _)| *known == revision) {
+            return;
+        }
+
+        if self.revisions.len() == REVISIONS_KNOWN {
+            self.revisions.pop_front();
+        }
+        self.revisions.push_back((revision, present | &self.kept));
     }
 
     pub(super) fn on_kept(&mut self) {

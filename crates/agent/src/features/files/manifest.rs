@@ -27,6 +27,8 @@ pub(super) struct Manifest {
     without_values: BTreeSet<PathBuf>,
     /// Rounds need these too before they begin.
     pub(super) verdicts: Verdicts,
+    /// The number of files that updates of this run have created.
+    pub(super) created: u64,
 }
 
 impl Manifest {

@@ -1,7 +1,7 @@
 //! Generated files (`files` in the configuration): when each is written.
 //!
 //! The contents of a file come from the state of the cluster, never from single events. [`render`](crate::render) makes them,
-//! and a [`round`] replaces the file together with the others that the same service reads. Nothing is written while the
+//! and an [`update`] replaces the file together with the others that the same program reads. Nothing is written while the
 //! agent leaves, or with fewer members than `at_least`. The last good file stays then. Before the agent has joined and while it
 //! is partitioned, files follow only this host ([`basis`]).
 //!
@@ -16,20 +16,20 @@ mod disk_checks;
 mod file;
 mod group;
 mod groups;
-mod inquiry;
 pub(crate) mod job;
 mod loaded;
 mod lookups;
 mod manifest;
 mod mounts;
+mod operations;
 mod preview;
-mod program;
 mod provenance;
+mod question;
 mod report;
-pub mod round;
 mod schedule;
 mod secrets;
 mod shortage;
+pub mod update;
 pub mod values;
 pub mod verdicts;
 mod verified;
@@ -37,12 +37,13 @@ pub mod wanted_services;
 
 pub(crate) use self::backends::Backend;
 pub(crate) use self::basis::Proposal;
-pub(crate) use self::group::start_operation;
-pub(crate) use self::inquiry::Reply;
-pub(crate) use self::preview::{Fate, FileEffect, FilePreview};
+pub(crate) use self::group::Arrival;
+pub(crate) use self::preview::{Cluster, Fate, FileEffect, Previews};
 pub(crate) use self::report::{
-    Blocker, FileReport, FileState, HoldReason, ProgramReport, ReloadFault, Report, Wait, summary,
+    Blocker, FileReport, FileState, HoldReason, ProgramReport, Report, Wait, summary,
 };
+pub(crate) use self::secrets::would_expose;
+pub(crate) use self::update::{Abstention, Doubt, Evidence, ReloadFault};
 
 use self::basis::{Basis, Memory};
 use self::disk_checks::DiskChecks;
@@ -51,19 +52,21 @@ use self::group::Group;
 use self::groups::Groups;
 use self::manifest::Manifest;
 use self::mounts::Mounts;
-use self::program::Revisions;
 use self::schedule::Urgency;
+use self::update::Purpose;
 use self::wanted_services::WantedServices;
+use crate::config::entry::file::Probing;
+use crate::config::generation::{Entry, Generation};
 use crate::cx::Cx;
 use crate::cx::file_stamps::{FileKey, FileStamps};
 use crate::io::mounts::FoundMounts;
+use crate::io::processes::Observation;
 use crate::io::render::{RenderId, RenderOutput};
 use crate::io::{ChildId, ChildStatus, FileContents, FileId};
 use crate::limits::FILE_GLANCE;
 use crate::model::contact::StaleReason;
 use crate::model::service::Provider;
 use crate::model::service::changes::Change;
-use crate::render::given_templates::GivenTemplates;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -81,7 +84,6 @@ pub(crate) struct Files {
     manifest: Manifest,
     mounts: Mounts,
     disk_checks: DiskChecks,
-    revisions: Revisions,
     values: values::Cache,
     wanted_services: WantedServices,
     /// Grows whenever the backends of a file may have changed.
@@ -89,6 +91,7 @@ pub(crate) struct Files {
     /// Whether the agent runs: it has started, and does not leave.
     is_running: bool,
     is_host_stopping: bool,
+    is_serving: bool,
     /// Why no file may be written from the member list.
     stale: Option<StaleReason>,
     knows_own_instances: bool,
@@ -110,10 +113,10 @@ pub(crate) struct Files {
 pub(crate) enum Input<'a> {
     Start,
     Reload,
-    /// Follows a `Reload`, whose templates are not to be read from the disk.
-    Templates(GivenTemplates),
-    /// `villein reload` judges the templates on the disk, so only a reload may apply them.
-    PinTemplates,
+    /// Follows a `Reload` with the templates that a preview has judged, or goes back to an earlier generation.
+    Switch(Generation),
+    /// Whether a site check or the check of a floating address passes at this host.
+    Serving(bool),
     Stop,
     Tick,
     /// The member list can no longer be trusted, or can be trusted again.
@@ -146,6 +149,7 @@ pub(crate) enum Input<'a> {
     Rendered(RenderId, RenderOutput),
     /// The containers that have generated files as mounts of their own.
     Mounts(FoundMounts),
+    Observed(u64, Observation),
     /// A command or a question to a program has ended with this output.
     Child(ChildId, &'a ChildStatus, &'a [u8]),
 }
@@ -177,7 +181,7 @@ impl Files {
         Files {
             lost: Lost { names, until: Instant::NEVER }.into(),
             memory: Memory::new(snapshot, own),
-            revisions: Revisions::new(seed),
+            groups: Groups::new(seed),
             ..Files::default()
         }
     }
@@ -186,17 +190,13 @@ impl Files {
         match input {
             Input::Start => self.begin(cx),
             Input::Reload => {
-                self.reload(cx);
-                self.groups.files_mut().for_each(|file| file.program.is_requested = true);
+                self.switch(Generation::unread(&cx.settings.dynamic.files), Purpose::Request, cx);
             }
-            Input::Templates(mut templates) => {
-                for file in self.groups.files_mut() {
-                    if let Some(given) = templates.take(&file.rule.plan.path) {
-                        file.adopt_template(given);
-                    }
-                }
+            Input::Switch(generation) => self.switch(generation, Purpose::Request, cx),
+            Input::Serving(is_serving) => {
+                self.is_serving = is_serving;
+                self.groups.change(|group| group.program.is_serving = is_serving);
             }
-            Input::PinTemplates => self.groups.files_mut().for_each(GeneratedFile::pin_template),
             Input::Stop => self.is_running = false,
             Input::Tick => self.on_tick(cx),
             Input::Stale(stale) => self.stale = stale,
@@ -210,18 +210,16 @@ impl Files {
                 self.groups.change(Group::on_host_stopping);
             }
             Input::ReadManifest => self.manifest.begin(cx),
-            Input::Refresh => self.groups.change(|group| group.refresh(cx.clock.now)),
+            Input::Refresh => self.groups.change(|group| group.refresh(cx)),
+            Input::Observed(id, observation) => self.advance(Arrival::Observed(id, observation), cx),
             Input::Hurry(member) => self.hurry(member, cx),
             Input::Value(scope, outcome) => self.values.on_answer(scope, outcome, cx),
             Input::File(id, result) => self.on_file(id, result, cx),
-            Input::Rendered(id, output) => {
-                let mut output = Some(output);
-                self.advance(cx, |group, manifest, cx| group.on_rendered(id, &mut output, manifest, cx));
-            }
+            Input::Rendered(id, output) => self.advance(Arrival::Rendered(id, output), cx),
             Input::Mounts(found) => self.mounts.on_found(found, &self.groups, cx),
             Input::Child(id, status, output) => {
                 self.disk_checks.on_child((id, status), output, &mut self.groups, cx);
-                self.advance(cx, |group, manifest, cx| group.on_child((id, status), output, manifest, cx));
+                self.advance(Arrival::Child(id, status, output), cx);
             }
         }
     }
@@ -235,40 +233,44 @@ impl Files {
         self.is_running = true;
         let names = self.lost.names.clone();
         self.lost = Lost { names, until: cx.clock.now + cx.settings.node.reconnect_timeout }.into();
-        self.reload(cx);
+        self.switch(Generation::unread(&cx.settings.dynamic.files), Purpose::Follow, cx);
     }
 
-    /// Takes up the files of the configuration after it was read. Templates are read again.
-    fn reload(&mut self, cx: &mut Cx<'_>) {
+    /// Takes up a generation. A file whose entry is the same keeps what is known about it.
+    fn switch(&mut self, generation: Generation, purpose: Purpose, cx: &mut Cx<'_>) {
+        let Generation { entries, withdrawn, is_rollback } = generation;
         let mut before: BTreeMap<PathBuf, GeneratedFile> =
             self.groups.take_files().map(|file| (file.rule.plan.path.clone(), file)).collect();
         let mut files = Vec::new();
-        for rule in &cx.settings.dynamic.files {
+        for Entry { rule, template } in entries {
             let mut old = before.remove(&rule.plan.path);
             let failure = old.as_mut().and_then(|old| old.report.failure.take());
             let reload_fault = old.as_ref().and_then(|old| old.report.reload_fault);
-            let same = old.filter(|file| file.rule.is_same(rule));
-            let mut file = same.unwrap_or_else(|| GeneratedFile::new(rule.clone(), self.lost.clone()));
+
+            let same = old.filter(|file| file.rule.is_same(&rule));
+            let mut file = same.unwrap_or_else(|| GeneratedFile::new(rule, self.lost.clone()));
             file.report = FileReport { failure, reload_fault, ..FileReport::default() };
-            file.program.on_config_reloaded();
-            if rule.loaded.is_some() {
-                file.program.revisions = self.revisions.fork();
-            }
-            file.expire_template();
+            file.set_template(template);
+            file.disk.awaits_rollback = is_rollback;
             file.outdate();
             file.basis = self.basis.clone();
             files.push(file);
         }
+
         FileStamps::retain(&files.iter().map(|file| FileKey::of(&file.rule.plan.path)).collect(), cx);
-        self.groups.restart(files, cx.clock.now);
-        if self.is_host_stopping {
-            self.groups.change(Group::on_host_stopping);
-        }
+        self.groups.restart(files, withdrawn, purpose, cx.clock.now);
+        self.groups.change(|group| {
+            group.program.is_serving = self.is_serving;
+            if self.is_host_stopping {
+                group.on_host_stopping();
+            }
+        });
+
         self.mounts.on_reload(&self.groups);
         self.backends_version += 1;
         self.disk_checks.on_reload(&self.groups, cx.clock.now);
         self.values.on_reload(cx);
-        if self.has_files() {
+        if self.groups.iter().next().is_some() {
             self.manifest.begin(cx);
         }
         self.wanted_services.on_reload(self.groups.files(), cx);
@@ -276,7 +278,7 @@ impl Files {
 
     /// Begins the rounds that are due.
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
-        self.advance(cx, Group::on_tick);
+        self.advance(Arrival::Tick, cx);
         self.mounts.on_tick(&self.groups, cx);
         self.values.on_tick(&mut self.groups, cx);
         self.values.save(cx);
@@ -383,12 +385,13 @@ impl Files {
     /// Expedites the files that route to this member, because another host is waiting for them.
     fn hurry(&mut self, member: &Member, cx: &Cx<'_>) {
         self.groups.files_mut().for_each(|file| file.confirm(cx));
-
-        let is_behind = |file: &GeneratedFile| {
-            let is_loaded = file.is_right_for(cx.changes()) && file.program.mismatch().is_none();
-            !is_loaded && (file.routes_to(member, cx.services) || file.may_still_route_to(member))
-        };
         self.groups.change(|group| {
+            let doubt = group.program.mismatch();
+            let is_behind = |file: &GeneratedFile| {
+                let is_loaded = file.is_right_for(cx.changes()) && doubt.is_none();
+                let may_still_route = doubt.is_some_and(|doubt| file.may_still_route_to(member, doubt));
+                !is_loaded && (file.routes_to(member, cx.services) || may_still_route)
+            };
             if group.files.iter().any(is_behind) {
                 group.change(Urgency::Awaited, cx.clock.now);
             }
@@ -420,16 +423,25 @@ impl Files {
         self.values.on_file(id, &result, cx);
         self.wanted_services.on_file(id, &result, self.groups.files(), cx);
         let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
-        self.advance(cx, |group, manifest, cx| group.on_file(id, &result, manifest, cx));
+        self.advance(Arrival::File(id, result), cx);
     }
 
-    /// Lets each group act whose round is under way.
-    fn advance(&mut self, cx: &mut Cx<'_>, mut act: impl FnMut(&mut Group, &mut Manifest, &mut Cx<'_>)) {
-        self.groups.advance(|group| act(group, &mut self.manifest, cx));
-        for file in self.groups.take_ended() {
-            self.mounts.on_round_ended(file, cx);
-            self.backends_version += u64::from(file.rule.probes_backends());
-            self.wanted_services.on_round_ended(file, cx);
+    /// Offers an arrival to each update that is under way.
+    fn advance(&mut self, mut arrival: Arrival<'_>, cx: &mut Cx<'_>) {
+        let created_before = self.manifest.created;
+        self.groups.advance(|group| group.on_arrival(&mut arrival, &mut self.manifest, cx));
+
+        for group in self.groups.take_ended() {
+            for file in &group.files {
+                self.mounts.on_round_ended(file, cx);
+                self.backends_version += u64::from(group.probing(file) != Probing::Never);
+                self.wanted_services.on_round_ended(file, cx);
+            }
+        }
+
+        let created = self.manifest.created;
+        if created != created_before && self.groups.files().any(|file| file.report.failure.is_some()) {
+            self.groups.change(|group| group.retry_after_creation(created, cx.clock.now));
         }
     }
 }

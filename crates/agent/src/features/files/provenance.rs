@@ -8,6 +8,7 @@ use crate::cx::Cx;
 use crate::cx::file_stamps::{FileKey, FileStamp, FileStamps};
 use crate::model::host::Host;
 use crate::render::Form;
+use crate::render::revision::without_revisions;
 use std::path::Path;
 use villein_core::member::Status;
 use villein_core::text::Text;
@@ -47,8 +48,15 @@ impl Provenance {
         }
 
         let inputs = xxh64(&self.leaders, self.values);
-        let (file, stamp) = (FileKey::of(path), FileStamp::new(inputs, now.unwrap_or_default(), new));
-        if self.is_restored && now.is_some() && !cx.file_stamps.vouch_for(file, stamp) {
+        let (file, present) = (FileKey::of(path), now.unwrap_or_default());
+
+        // A file gets a new revision whenever another file of its program changes. The stamps of release 0.9 include it.
+        let stamp = FileStamp::new(inputs, &without_revisions(present), &without_revisions(new));
+        let is_covered = || {
+            cx.file_stamps.vouch_for(file, stamp)
+                || cx.file_stamps.vouch_for(file, FileStamp::new(inputs, present, &[]))
+        };
+        if self.is_restored && now.is_some() && !is_covered() {
             return false;
         }
 

@@ -3,9 +3,12 @@
 use super::Files;
 use super::backends::Backend;
 use super::file::GeneratedFile;
-use super::inquiry::Reply;
+use super::group::Group;
+use super::update::{Abstention, Evidence, ReloadFault};
 use super::wanted_services::Supply;
-use crate::config::entry::file::{FileRule, Source};
+use crate::config::entry::file::{FileRule, Probing, Source};
+use crate::config::generation::{Entry, Generation};
+use crate::cx::Cx;
 use crate::io::Clock;
 use crate::io::mounts::{MountGap, MountedCopy};
 use crate::model::contact::StaleReason;
@@ -42,42 +45,32 @@ pub(crate) struct FileReport {
     pub(crate) lacking: Vec<Dependency>,
     /// Whether it treats keys as missing that could not be read.
     pub(crate) lacks_values: bool,
+    /// When an update that no operator has asked for has last overwritten an edit.
+    pub(super) overwritten_at: Option<Instant>,
     /// The keys whose values it lacks because they are invalid, each with the reason.
     pub(crate) invalid_keys: BTreeMap<String, String>,
 }
 
 impl FileReport {
-    /// Whether the last attempt since the last reload has failed because its program has not loaded it.
-    pub(super) fn is_refused(&self) -> bool {
-        matches!(self.state, Some(FileState::Failed { .. }))
-            && matches!(self.reload_fault, Some(ReloadFault::Rejected | ReloadFault::Frozen))
-    }
-
     pub(crate) fn is_held_as_unverified(&self) -> bool {
         self.state == Some(FileState::Held(HoldReason::Unverified))
     }
-}
-
-/// Why a reload has failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReloadFault {
-    /// The command has failed, but not with the previous file.
-    Command,
-    /// It has failed with the previous file too.
-    FailsEitherWay,
-    /// The program has not loaded the file, or has not loaded its template earlier.
-    Rejected,
-    Frozen,
 }
 
 /// What is known about the program of a file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ProgramReport<'a> {
     pub(crate) rule: &'a FileRule,
-    /// Its last answer to `loaded`, and since when it has or has not run the file.
-    pub(crate) reply: Option<&'a (Instant, Reply)>,
-    /// Whether the file differs from what the agent has written.
-    pub(crate) is_edited: bool,
+    /// The last evidence, and since when it has been of that kind. Of the files that share a program, only one has it.
+    pub(crate) evidence: Option<&'a (Instant, Evidence)>,
+    /// Why only the success of `reload` confirms the file. The same one has it.
+    pub(crate) abstention: Option<Abstention>,
+    /// Whether the program's processes have been seen since the boot.
+    pub(crate) has_run: bool,
+    /// Since when the file has differed from what the agent has written.
+    pub(crate) edited_since: Option<Instant>,
+    /// When an update has last overwritten such an edit unasked.
+    pub(crate) overwritten_at: Option<Instant>,
     /// Why `check` refuses what is on the disk, and since when.
     pub(crate) check_failure: Option<&'a (Instant, String)>,
 }
@@ -139,7 +132,7 @@ pub(crate) enum Blocker<'a> {
     },
     NotLoaded {
         path: String,
-        reply: &'a Reply,
+        evidence: &'a Evidence,
     },
 }
 
@@ -148,7 +141,7 @@ pub(crate) enum Blocker<'a> {
 pub(crate) enum Wait {
     Disk,
     Command,
-    /// The answer to `loaded`.
+    /// The program, which loads the file.
     Program,
 }
 
@@ -175,7 +168,7 @@ impl<'a> Report<'a> {
 
     /// The template from which the file at this path is rendered; `None` if none was ever read.
     pub(crate) fn template_in_use(self, path: &Path) -> Option<&'a Template> {
-        self.0.groups.files().find(|file| file.rule.plan.path == path)?.template_in_use()
+        self.0.groups.files().find(|file| file.rule.plan.path == path)?.template()
     }
 
     /// Whether the agent has started, and does not stop.
@@ -183,19 +176,38 @@ impl<'a> Report<'a> {
         self.0.is_running
     }
 
-    /// Whether each file has been written, held or refused since the last reload or refresh, and its `reload` has ended.
-    pub(crate) fn have_caught_up(self) -> bool {
-        self.0.groups.have_caught_up()
+    /// Whether each file has been written, held or refused in this generation, and its program has had its say. A file that is
+    /// up to date must also have these changes of the member table.
+    pub(crate) fn have_caught_up(self, changes: u64) -> bool {
+        self.0.groups.iter().all(|group| group.has_caught_up(changes))
     }
 
-    /// The entry and the template that are in effect for a path.
-    pub(crate) fn definition(self, path: &Path) -> Option<(&'a FileRule, Option<&'a Template>)> {
-        let file = self.0.groups.files().find(|file| file.rule.plan.path == path)?;
-        Some((&file.rule, file.template()))
+    /// The entries and the templates that are in effect.
+    pub(crate) fn generation(self, cx: &Cx<'_>) -> Generation {
+        let templates: BTreeMap<&PathBuf, Option<&Template>> =
+            self.0.groups.files().map(|file| (&file.rule.plan.path, file.template())).collect();
+        let entries = cx.settings.dynamic.files.iter().map(|rule| Entry {
+            rule: rule.clone(),
+            template: templates.get(&rule.plan.path).copied().flatten().cloned(),
+        });
+        Generation { entries: entries.collect(), ..Generation::default() }
+    }
+
+    /// The files that a rollback has yet to withdraw, each with the reason.
+    pub(crate) fn withdrawals(self) -> impl Iterator<Item = (String, &'a str)> {
+        let withdrawn = self.0.groups.iter().flat_map(|group| &group.withdrawn);
+        withdrawn.map(|(file, why)| {
+            (file.rule.shown_path(), why.as_deref().unwrap_or("it has not been restored yet"))
+        })
     }
 
     pub(crate) fn has_files(self) -> bool {
         self.0.has_files()
+    }
+
+    /// Whether an earlier entry or template may have left values of the store in the file at this path.
+    pub(crate) fn may_have_values(self, path: &Path, cx: &Cx<'_>) -> bool {
+        self.0.manifest.may_have_values(path, cx)
     }
 
     /// Each file by its path, which is escaped for people.
@@ -204,23 +216,37 @@ impl<'a> Report<'a> {
     }
 
     /// The same for the program of each file, in the same order.
-    pub(crate) fn programs(self) -> impl Iterator<Item = (String, ProgramReport<'a>)> {
-        self.0.groups.files().map(|file| {
-            let program = &file.program;
-            let report = ProgramReport {
-                rule: &file.rule,
-                reply: program.reply.as_ref(),
-                is_edited: program.is_edited(),
-                check_failure: program.check_failure.as_ref(),
-            };
-            (file.shown(), report)
-        })
+    pub(crate) fn programs(self, cx: &Cx<'_>) -> Vec<ProgramReport<'a>> {
+        let mut all = Vec::new();
+        for group in self.0.groups.iter() {
+            let has_run = group.has_run_since_boot(&self.0.manifest, cx);
+            let is_asked = group.files.iter().any(|file| file.rule.loaded.is_some());
+            let main = group
+                .files
+                .iter()
+                .position(|file| if is_asked { file.rule.loaded.is_some() } else { file.is_from_template() });
+
+            for (at, file) in group.files.iter().enumerate() {
+                let is_main = at == main.unwrap_or(0);
+                all.push(ProgramReport {
+                    rule: &file.rule,
+                    evidence: group.program.evidence().filter(|_| is_main),
+                    abstention: group.program.abstention.filter(|_| is_main && !is_asked),
+                    has_run,
+                    edited_since: file.disk.edited_since,
+                    overwritten_at: file.report.overwritten_at,
+                    check_failure: file.disk.check_failure.as_ref(),
+                });
+            }
+        }
+        all
     }
 
-    /// The files with `probe_backends`, each with the backends that it lists.
-    pub(crate) fn backends(self) -> impl Iterator<Item = (String, &'a BTreeSet<Backend>)> {
-        let files = self.0.groups.files().filter(|file| file.rule.probes_backends());
-        files.map(|file| (file.shown(), &file.backends.present))
+    /// The files whose backends are probed, each with the way and with the backends that it lists.
+    pub(crate) fn backends(self) -> impl Iterator<Item = (String, Probing, &'a BTreeSet<Backend>)> {
+        let files = self.0.groups.members().map(|(group, file)| (file, group.probing(file)));
+        let probed = files.filter(|(_, probing)| *probing != Probing::Never);
+        probed.map(|(file, probing)| (file.shown(), probing, &file.backends.present))
     }
 
     /// A number that changes whenever those may have.
@@ -281,17 +307,20 @@ impl<'a> Report<'a> {
         if !self.0.may_begin() {
             return Some(Blocker::NotRunning);
         }
-        let files = self.0.groups.files().filter(|file| service.is_empty() || file.may_show(service));
-        let files = files.filter(|file| file.routes_to(member, services) || file.may_still_route_to(member));
+        let files = self.0.groups.members().filter(|(_, file)| service.is_empty() || file.may_show(service));
+        let files = files.filter(|(group, file)| {
+            file.routes_to(member, services)
+                || group.program.mismatch().is_some_and(|doubt| file.may_still_route_to(member, doubt))
+        });
 
         // A shutdown goes on whatever the answer is, and a file that this host's own shutdown holds will never follow.
         let is_shutdown = OutOfService::of(&member.tags).is_some_and(|out| out.is_shutting_down());
         files
-            .filter(|file| !(is_shutdown && file.is_held_by_shutdown()))
-            .find_map(|file| self.blocker_of(file, changes))
+            .filter(|(_, file)| !(is_shutdown && file.is_held_by_shutdown()))
+            .find_map(|(group, file)| self.blocker_of(group, file, changes))
     }
 
-    fn blocker_of(self, file: &'a GeneratedFile, changes: u64) -> Option<Blocker<'a>> {
+    fn blocker_of(self, group: &'a Group, file: &'a GeneratedFile, changes: u64) -> Option<Blocker<'a>> {
         let mounts = &self.0.mounts;
         if !file.is_right_for(changes) || mounts.awaits(file) {
             return Some(file.blocker());
@@ -299,13 +328,13 @@ impl<'a> Report<'a> {
         if let Some(copy) = mounts.copies(file).iter().find(|copy| copy.is_outdated()) {
             return Some(Blocker::OutdatedCopy { path: file.shown(), holder: &copy.holder });
         }
-        Some(Blocker::NotLoaded { path: file.shown(), reply: file.program.mismatch()? })
+        Some(Blocker::NotLoaded { path: file.shown(), evidence: group.program.mismatch()? })
     }
 
-    /// The files that containers mount singly, each with its rule and those copies.
-    pub(crate) fn mounted(self) -> impl Iterator<Item = (String, &'a FileRule, &'a [MountedCopy])> {
+    /// The files that containers mount singly, each with those copies.
+    pub(crate) fn mounted(self) -> impl Iterator<Item = (String, &'a [MountedCopy])> {
         let all = self.0.groups.files().map(move |file| (file, self.0.mounts.copies(file)));
-        all.filter(|(_, copies)| !copies.is_empty()).map(|(file, copies)| (file.shown(), &file.rule, copies))
+        all.filter(|(_, copies)| !copies.is_empty()).map(|(file, copies)| (file.shown(), copies))
     }
 
     /// Why there may be more of those.

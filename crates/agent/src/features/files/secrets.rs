@@ -1,9 +1,12 @@
-//! Whether a new configuration gives a file encrypted values that it does not get now.
+//! Whether a file gets encrypted values that it has not had before.
 
+use super::loaded::mentions;
 use super::lookups::Lookups;
 use super::report::HoldReason;
 use super::verified::Values;
 use crate::model::encryption::{EncryptedPrefixes, has_header, is_in_scope};
+use crate::model::remedy::argument;
+use std::path::Path;
 use villein_core::store::kv::Scope;
 
 /// The scopes whose values a running file gets, or would get if the store answered.
@@ -26,6 +29,22 @@ pub(super) fn gains_secret(proposed: &Lookups, readable: &[Scope], prefixes: &En
     proposed.scopes.iter().any(|(scope, values)| names(scope, values.as_ref()).any(is_new_secret))
 }
 
+/// Whether a file with these lookups has got a decrypted value.
+pub(super) fn has_secret(lookups: &Lookups, prefixes: &EncryptedPrefixes) -> bool {
+    secrets(lookups, prefixes).next().is_some()
+}
+
+/// Whether it has, and its present contents have none of them. Only those tell about a file that an earlier release has written.
+pub(super) fn is_first_secret(lookups: &Lookups, present: &[u8], prefixes: &EncryptedPrefixes) -> bool {
+    let is_present = |value: &[u8]| mentions(present, value.trim_ascii());
+    has_secret(lookups, prefixes) && !secrets(lookups, prefixes).any(is_present)
+}
+
+fn secrets<'a>(lookups: &'a Lookups, prefixes: &'a EncryptedPrefixes) -> impl Iterator<Item = &'a [u8]> {
+    let entries = lookups.scopes.values().flatten().flatten().flat_map(|found| found.entries());
+    entries.filter(|(key, _)| prefixes.of(key).is_some()).map(|(_, entry)| &*entry.value)
+}
+
 /// The keys that were found, and the name of the scope itself, because a value that is stored later gets there without a preview.
 fn names<'a>(scope: &'a Scope, values: Option<&'a Values>) -> impl Iterator<Item = &'a [u8]> {
     let own = match scope {
@@ -34,4 +53,12 @@ fn names<'a>(scope: &'a Scope, values: Option<&'a Values>) -> impl Iterator<Item
     };
     let found = values.into_iter().flatten().flat_map(|found| found.entries());
     own.into_iter().chain(found.map(|(key, _)| &**key))
+}
+
+/// Why a file does not get its first secret. Narrowing its mode could lock its service out, so the operator must choose.
+pub(crate) fn would_expose(path: &Path) -> String {
+    let path = argument(path.as_os_str().as_encoded_bytes());
+    format!(
+        "would get an encrypted value, and every user can read it: set \"mode\": \"0600\" for the file, or run 'chmod o-r {path}'"
+    )
 }

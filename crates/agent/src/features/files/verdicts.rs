@@ -1,10 +1,12 @@
-//! What programs have made of their files' templates, kept in `SNAPSHOT.file-verdicts`.
+//! What the agent has written to each file, and what its program has made of that, kept in `SNAPSHOT.file-verdicts`.
 //!
-//! A stopped program cannot judge a new file, so its earlier verdicts decide whether the file stays. They must outlast a reboot,
+//! A stopped program cannot judge a new file, so its earlier verdicts decide whether it gets one. They must outlast a reboot,
 //! because the agent may then start before the program.
 //!
-//! Invariant: only a program that runs a template, or the removal of the entry, ends its rejection.
+//! Invariant: a template stops being a suspect only when its program runs it, or its entry is removed.
 
+use super::update::ProcessView;
+use super::update::Trust;
 use crate::cx::Cx;
 use crate::cx::file_stamps::FileKey;
 use crate::cx::state_file::{Outcome, StateFile};
@@ -14,14 +16,17 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use villein_core::wire::native;
+use xxhash_rust::xxh64::xxh64;
 
-/// First bytes of the file. A list of hashes of paths, each with its [`Verdict`], follows in postcard.
+/// First bytes of the file. A list of hashes of paths, each with its [`Verdict`], follows in postcard. A second such
+/// list with each [`History`] ends it, unless that would be empty.
 const MAGIC: &[u8] = b"villein file-verdicts 1\n";
 
 #[derive(Debug, Default)]
 pub(super) struct Verdicts {
     is_read: bool,
     files: BTreeMap<FileKey, Verdict>,
+    histories: BTreeMap<FileKey, History>,
     /// Whether they have changed since they were last handed to the disk.
     is_behind: bool,
 }
@@ -38,8 +43,39 @@ pub(super) struct Origin {
 struct Verdict {
     /// The origin of the contents that a rollback restores.
     accepted: Option<Origin>,
-    /// Hashes of templates, the latest last.
+    /// The [keys](Origin::key) of suspects, the latest last.
     rejected: Vec<u64>,
+}
+
+/// What is known about a file from earlier updates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct History {
+    /// The mark of the contents that the agent has left in it.
+    pub(super) written: Option<u64>,
+    /// Whether those have an encrypted value.
+    pub(super) has_secret: bool,
+    pub(super) sighting: Option<Sighting>,
+}
+
+/// Hashes of a program whose processes the agent has seen, and of the boot in which it last has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Sighting {
+    pub(super) program: u64,
+    pub(super) boot: u64,
+    pub(super) view: ProcessView,
+}
+
+impl Origin {
+    /// What is blamed for a rejection: a new template with any values, or else just this combination.
+    fn key(self, accepted: Option<Origin>) -> u64 {
+        let is_new_template =
+            self.template != 0 && accepted.is_none_or(|accepted| accepted.template != self.template);
+        if is_new_template {
+            self.template
+        } else {
+            xxh64(&self.values.to_le_bytes(), self.entry ^ self.template)
+        }
+    }
 }
 
 impl Verdicts {
@@ -64,43 +100,49 @@ impl Verdicts {
         cx: &mut Cx<'_>,
     ) {
         if let Some(Outcome::Read(stored)) = StateFile::FileVerdicts.on_file(id, result, cx) {
-            self.files = stored.and_then(decode).unwrap_or_default();
+            (self.files, self.histories) = stored.and_then(decode).unwrap_or_default();
             self.is_read = true;
             self.forget_removed(cx);
         }
         self.save(cx);
     }
 
-    pub(super) fn accepted(&self, path: &Path) -> Option<Origin> {
-        self.files.get(&FileKey::of(path))?.accepted
+    pub(super) fn trust(&self, path: &Path, origin: Origin) -> Trust {
+        match self.files.get(&FileKey::of(path)) {
+            Some(verdict) if verdict.accepted == Some(origin) => Trust::Accepted,
+            Some(verdict) if verdict.rejected.contains(&origin.key(verdict.accepted)) => Trust::Suspect,
+            _ => Trust::Untried,
+        }
     }
 
     pub(super) fn accept(&mut self, path: &Path, origin: Origin) {
         let verdict = self.files.entry(FileKey::of(path)).or_default();
+        let keys = [origin.template, origin.key(verdict.accepted)];
+        self.is_behind |= verdict.rejected.extract_if(.., |key| keys.contains(key)).count() > 0;
         self.is_behind |= verdict.accepted.replace(origin) != Some(origin);
     }
 
-    /// The hashes of the templates that this file's program has rejected.
-    pub(super) fn rejected(&self, path: &Path) -> &[u64] {
-        self.files.get(&FileKey::of(path)).map_or(&[], |verdict| &verdict.rejected)
-    }
-
-    pub(super) fn reject(&mut self, path: &Path, template: u64) {
-        let rejected = &mut self.files.entry(FileKey::of(path)).or_default().rejected;
-        if rejected.contains(&template) {
+    /// The program has rejected contents of this origin, or has ended while it should load them.
+    pub(super) fn suspect(&mut self, path: &Path, origin: Origin) {
+        let Verdict { accepted, rejected } = self.files.entry(FileKey::of(path)).or_default();
+        let key = origin.key(*accepted);
+        if rejected.contains(&key) {
             return;
         }
 
-        rejected.push(template);
+        rejected.push(key);
         rejected.drain(..rejected.len().saturating_sub(REJECTED_TEMPLATES));
         self.is_behind = true;
     }
 
-    /// Ends the rejection of a template that the program runs now.
-    pub(super) fn clear_rejection(&mut self, path: &Path, template: u64) {
-        if let Some(verdict) = self.files.get_mut(&FileKey::of(path)) {
-            self.is_behind |= verdict.rejected.contains(&template);
-            verdict.rejected.retain(|other| *other != template);
+    pub(super) fn history(&self, path: &Path) -> History {
+        self.histories.get(&FileKey::of(path)).copied().unwrap_or_default()
+    }
+
+    pub(super) fn set_history(&mut self, path: &Path, history: History) {
+        if history != self.history(path) {
+            self.histories.insert(FileKey::of(path), history);
+            self.is_behind = true;
         }
     }
 
@@ -110,32 +152,44 @@ impl Verdicts {
             return;
         }
         self.is_behind = false;
-        StateFile::FileVerdicts.write(encode(&self.files), cx);
+        StateFile::FileVerdicts.write(encode(&self.files, &self.histories), cx);
     }
 
     fn forget_removed(&mut self, cx: &mut Cx<'_>) {
         let rules = cx.settings.dynamic.files.iter();
         let configured: BTreeSet<FileKey> = rules.map(|rule| FileKey::of(&rule.plan.path)).collect();
         self.is_behind |= self.files.extract_if(.., |file, _| !configured.contains(file)).count() > 0;
+        self.is_behind |= self.histories.extract_if(.., |file, _| !configured.contains(file)).count() > 0;
         self.save(cx);
     }
 }
 
-fn decode(file: &[u8]) -> Option<BTreeMap<FileKey, Verdict>> {
-    let saved: Vec<(u64, Verdict)> = postcard::from_bytes(file.strip_prefix(MAGIC)?).ok()?;
-    Some(saved.into_iter().map(|(file, verdict)| (FileKey(file), verdict)).collect())
+fn decode(file: &[u8]) -> Option<(BTreeMap<FileKey, Verdict>, BTreeMap<FileKey, History>)> {
+    let (verdicts, rest) = postcard::take_from_bytes(file.strip_prefix(MAGIC)?).ok()?;
+    let histories = if rest.is_empty() { Vec::new() } else { postcard::from_bytes(rest).ok()? };
+    Some((by_key(verdicts), by_key(histories)))
 }
 
-fn encode(files: &BTreeMap<FileKey, Verdict>) -> Vec<u8> {
-    let saved: Vec<(u64, &Verdict)> = files.iter().map(|(file, verdict)| (file.0, verdict)).collect();
+fn by_key<T>(list: Vec<(u64, T)>) -> BTreeMap<FileKey, T> {
+    list.into_iter().map(|(file, value)| (FileKey(file), value)).collect()
+}
+
+fn encode(verdicts: &BTreeMap<FileKey, Verdict>, histories: &BTreeMap<FileKey, History>) -> Vec<u8> {
     let mut file = MAGIC.to_vec();
-    native::append(&saved, &mut file);
+    native::append(&as_list(verdicts), &mut file);
+    if !histories.is_empty() {
+        native::append(&as_list(histories), &mut file);
+    }
     file
+}
+
+fn as_list<T>(map: &BTreeMap<FileKey, T>) -> Vec<(u64, &T)> {
+    map.iter().map(|(file, value)| (file.0, value)).collect()
 }
 
 /// Decodes a file and encodes it again, for the fuzzer. `None` if the file is damaged.
 pub fn rewrite(file: &[u8]) -> Option<Vec<u8>> {
-    decode(file).as_ref().map(encode)
+    decode(file).map(|(verdicts, histories)| encode(&verdicts, &histories))
 }
 
 #[cfg(test)]
@@ -145,13 +199,26 @@ mod tests {
     use proptest::test_runner::RngSeed;
 
     #[test]
-    fn rejections_are_bounded_and_end_one_by_one() {
+    fn suspects_are_bounded_and_end_one_by_one() {
         let (mut verdicts, path) = (Verdicts::default(), Path::new("/lb.cfg"));
-        let last = REJECTED_TEMPLATES as u64;
-        (0..=last).chain([last]).for_each(|template| verdicts.reject(path, template));
-        verdicts.clear_rejection(path, 1);
-        assert_eq!(verdicts.rejected(path), (2..=last).collect::<Vec<_>>());
-        assert_eq!(verdicts.rejected(Path::new("/other.cfg")), [0; 0]);
+        let origin = |template| Origin { entry: 1, template, values: 0 };
+        let last = REJECTED_TEMPLATES as u64 + 1;
+        (1..=last).chain([last]).for_each(|template| verdicts.suspect(path, origin(template)));
+        verdicts.accept(path, origin(2));
+        verdicts.accept(path, origin(3));
+        let trust = [1, 2, 3, 4, last].map(|template| verdicts.trust(path, origin(template)));
+        assert_eq!(trust, [Trust::Untried, Trust::Untried, Trust::Accepted, Trust::Suspect, Trust::Suspect]);
+        assert_eq!(verdicts.trust(Path::new("/other.cfg"), origin(4)), Trust::Untried);
+    }
+
+    #[test]
+    fn rejected_value_does_not_condemn_its_template() {
+        let (mut verdicts, path) = (Verdicts::default(), Path::new("/lb.cfg"));
+        let origin = |values| Origin { entry: 1, template: 2, values };
+        verdicts.accept(path, origin(3));
+        verdicts.suspect(path, origin(4));
+        let trust = [3, 4, 5].map(|values| verdicts.trust(path, origin(values)));
+        assert_eq!(trust, [Trust::Accepted, Trust::Suspect, Trust::Untried]);
     }
 
     proptest! {
@@ -162,8 +229,10 @@ mod tests {
             let [entry, template, values] = hashes;
             let verdict = Verdict { accepted: Some(Origin { entry, template, values }), rejected: hashes.to_vec() };
             let files = BTreeMap::from([(FileKey(entry), verdict)]);
-            let mut file = encode(&files);
-            prop_assert_eq!(decode(&file), Some(files));
+            let sighting = Some(Sighting { program: template, boot: values, view: ProcessView::Own });
+            let histories = BTreeMap::from([(FileKey(entry), History { written: Some(values), has_secret: true, sighting })]);
+            let mut file = encode(&files, &histories);
+            prop_assert_eq!(decode(&file), Some((files, histories)));
 
             *index.get_mut(&mut file) = byte;
             let once = rewrite(&file);

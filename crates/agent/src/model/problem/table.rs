@@ -276,17 +276,19 @@ problems! {
     "Generated files" {
         /// A generated file cannot be rendered, checked, written or reloaded, or its program has rejected it.
         FileFailing = "file-failing": Critical, FILE, File, [
-            failing_file, failing_file_with_keys, failing_copy, rejected_file, frozen_program, stopped_program
+            failing_file, failing_file_with_keys, failing_copy, rejected_file, unloaded_file, frozen_program,
+            stopped_program
         ];
-        /// A program [runs another revision](generated-files.md#confirming-a-reload) than its generated file has, or is frozen.
-        FileNotLoaded = "file-not-loaded": Critical, FILE, File, [unloaded_file, edited_file, frozen_program], has_own_alert: true;
-        /// A generated file with `loaded` fails its `check` as it is on the disk, so its program would not start again.
+        /// A program [may not run](generated-files.md#confirming-a-reload) its generated file: it has another revision, is frozen, or
+        /// runs twice. It is a warning if HAProxy or nginx has been gone for 15 s, or if `loaded` is refused although the program runs.
+        FileNotLoaded = "file-not-loaded": Critical | Warning, FILE, File, [
+            unloaded_file, edited_file, frozen_program, second_program, vanished_program, unconfirmed_file
+        ], has_own_alert: true;
+        /// A generated file fails its `check` as it is on the disk, so its program would not start again.
         FileCheckFailing = "file-check-failing": Warning, FILE, File, [invalid_on_disk], has_own_alert: true;
-        /// The program of a generated file with `loaded` is not running, so it has confirmed nothing. Only `doctor` on that host says so.
-        FileUnconfirmed = "file-unconfirmed": Info, FILE, File, [unconfirmed_file], has_own_alert: true;
-        /// A template for HAProxy or nginx has no `loaded`, so a file that the program rejects counts as loaded. Only `doctor` on
+        /// The program of a generated file is not running, or the agent cannot tell what HAProxy or nginx has loaded. Only `doctor` on
         /// that host says so.
-        FileLoadedUnset = "file-loaded-unset": Info, FILE, File, [unset_loaded], has_own_alert: true;
+        FileUnconfirmed = "file-unconfirmed": Info, FILE, File, [unconfirmed_file, unobserved_program], has_own_alert: true;
         /// The agent cannot write a generated file, so the next update will fail.
         FileUnwritable = "file-unwritable": Warning, FILE, File, [unwritable_file];
         /// A generated file is not updated, because it would have fewer members than `at_least`.
@@ -312,8 +314,8 @@ problems! {
         BackendUnreachable = "backend-unreachable": Warning, FILE, File, [unreachable_backend], has_own_alert: true;
         /// A file with `probe_backends` lists a backend at port 3306, so MySQL may [ban the host](services.md#mysql-and-mariadb).
         BackendMayBan = "backend-may-ban": Warning, FILE, File, [probed_mysql], has_own_alert: true;
-        /// A name or tag of a member does not fit the format of a generated file.
-        FileContents = "file-contents": Warning, FILE, FileContents, [file_warning], has_own_alert: true;
+        /// A name or tag of a member does not fit the format of a generated file, or somebody has edited the file.
+        FileContents = "file-contents": Warning, FILE, FileContents, [file_warning, edited_file], has_own_alert: true;
     }
     "Duties" {
         /// No host runs a duty. This is only a warning for the seconds in which the duty awaits its first leader, or freshly booted

@@ -188,7 +188,9 @@ impl Announcement {
                     crate::text::escape::line(holder.as_bytes())
                 )
             }
-            files::Blocker::NotLoaded { path, reply } => format!("{path} is not loaded: the program {reply}"),
+            files::Blocker::NotLoaded { path, evidence } => {
+                format!("{path} is not loaded: the program {evidence}")
+            }
             files::Blocker::Writing { path } => format!("{path} is being updated"),
         })
     }

@@ -5,7 +5,7 @@
 use super::findings::Findings;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::features::files::{FileState, HoldReason, Reply};
+use crate::features::files::{Evidence, FileState, HoldReason};
 use crate::limits::RELOAD_WAIT;
 use crate::records::View;
 use villein_core::time::Instant;
@@ -21,9 +21,10 @@ pub(super) struct Completion {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaited {
     Settings,
-    /// The first results of new checks. The files may list this host's own instances.
+    /// The first update of each file, and the first results of new checks. The files may list this host's own instances.
     Checks,
-    Files,
+    /// The files, with these changes of the member table.
+    Files(u64),
 }
 
 /// Why the wait is over.
@@ -48,15 +49,17 @@ impl Completion {
     pub(super) fn advance(&mut self, view: View<'_>, cx: &mut Cx<'_>) -> Option<Ending> {
         self.is_due = false;
         match self.awaited {
-            Awaited::Files if has_settled(view, cx) => Some(Ending::Settled),
+            Awaited::Files(changes) if has_settled(changes, view, cx) => Some(Ending::Settled),
             _ if self.until <= cx.clock.now => Some(Ending::Late),
-            Awaited::Checks if !view.features.health.report().awaits_first_results() => {
+            Awaited::Checks
+                if !view.features.health.report().awaits_first_results() && has_settled(0, view, cx) =>
+            {
                 cx.emit(Effect::RefreshFiles);
-                self.awaited = Awaited::Files;
+                self.awaited = Awaited::Files(cx.changes());
                 self.is_due = true;
                 None
             }
-            Awaited::Settings | Awaited::Checks | Awaited::Files => None,
+            Awaited::Settings | Awaited::Checks | Awaited::Files(_) => None,
         }
     }
 
@@ -73,12 +76,12 @@ pub(super) fn report(ending: Ending, findings: &mut Findings, view: View<'_>, cx
     report_files(findings, view, cx);
 }
 
-fn has_settled(view: View<'_>, cx: &Cx<'_>) -> bool {
+fn has_settled(changes: u64, view: View<'_>, cx: &Cx<'_>) -> bool {
     let files = view.features.files.report();
     // An agent that does not know the cluster may begin no update, for any length of time.
     let cannot_begin =
         (cx.stale_services().is_some() || !files.is_running()) && files.waits().next().is_none();
-    (files.have_caught_up() || cannot_begin) && !view.local.tls.is_loading()
+    (files.have_caught_up(changes) || cannot_begin) && !view.local.tls.is_loading()
 }
 
 fn report_settings(findings: &mut Findings, view: View<'_>) {
@@ -93,17 +96,19 @@ fn report_settings(findings: &mut Findings, view: View<'_>) {
 
 fn report_files(findings: &mut Findings, view: View<'_>, cx: &Cx<'_>) {
     let files = view.features.files.report();
-    for ((path, file), (_, program)) in files.files().zip(files.programs()) {
+    for ((path, file), program) in files.files().zip(files.programs(cx)) {
+        match program.evidence {
+            _ if matches!(file.state, Some(FileState::Failed { .. }) | None) => {}
+            None | Some((_, Evidence::Loaded)) => {}
+            Some((_, evidence)) if evidence.is_gone() => {
+                findings
+                    .warn(format!("{path} is up to date, but nothing was confirmed: the program {evidence}"));
+            }
+            Some((_, evidence)) => findings.fail(format!("{path} is not loaded: the program {evidence}")),
+        }
+
         match (&file.state, cx.stale_services()) {
-            (Some(FileState::Current { .. }), _) => match program.reply.map(|(_, reply)| reply) {
-                None | Some(Reply::Current) => {}
-                Some(reply @ Reply::Absent(_)) => {
-                    findings.warn(format!(
-                        "{path} is up to date, but nothing was confirmed: the program {reply}"
-                    ));
-                }
-                Some(reply) => findings.fail(format!("{path} is not loaded: the program {reply}")),
-            },
+            (Some(FileState::Current { .. }), _) => {}
             (Some(FileState::Failed { why, .. }), _) => {
                 findings.fail(format!("{path} was not updated: {why}"));
             }

@@ -1,12 +1,12 @@
 //! Reports and judges what a reload does to the generated files.
 //!
-//! Invariant: the contents of a file that reads the store, or may have done so, never enter the report.
+//! Invariant: the contents of a file that reads the store, or may have done so, enter the report only if every user can read them.
 
-use super::backends::Backends;
 use super::findings::{Action, Findings, HarmKind, Kind};
+use super::renames::follows_rename;
 use crate::config::Dynamic;
 use crate::config::entry::file::FileRule;
-use crate::features::files::{Fate, FileEffect, HoldReason, Proposal};
+use crate::features::files::{Fate, FileEffect, HoldReason, Proposal, would_expose};
 use crate::limits::PREVIEW_BYTES;
 use crate::text::escape;
 use villein_rpc::reload::{FileChange, state};
@@ -44,12 +44,13 @@ pub(super) fn evaluate(
 
         if effect.was_failing {
             findings.warn(format!(
-                "{} is failing already, so its failures are not counted as harm; see 'villein status'",
+                "{} was failing before this change, so its failures are not counted as harm",
                 effect.path
             ));
         }
 
         evaluate_losses(effect, proposal, findings);
+        evaluate_exposure(effect, rule, findings);
         // Also without a change of its entry, because a key may have been removed too early.
         if matches!(effect.fate, Fate::Held(HoldReason::Unverified)) && !is_new && !effect.was_unverified {
             let text = format!("{} could not be generated: {}", effect.path, HoldReason::Unverified);
@@ -109,9 +110,9 @@ fn describe(effect: &FileEffect, room: &mut usize) -> FileChange {
         Fate::Contents(new) if effect.old.as_ref() == Some(new) => (state::UNCHANGED, String::new()),
         Fate::Contents(new) => {
             let old = effect.old.as_deref().unwrap_or_default();
-            let why = if effect.is_secret {
+            let why = if effect.has_values && !effect.may_be_shown() {
                 "its lines are not shown, because it reads the store"
-            } else if effect.may_hold_values {
+            } else if effect.may_hold_values && !effect.may_be_shown() {
                 "its lines are not shown, because it may still have values of the store"
             } else if let Some(left) = room.checked_sub(old.len() + new.len()) {
                 *room = left;
@@ -135,7 +136,7 @@ fn evaluate_losses(effect: &FileEffect, proposal: &Proposal, findings: &mut Find
 
     for service in &effect.lost_services {
         let healthy = proposal.healthy(service);
-        if healthy > 0 && !Backends::of(service, proposal.services()).stay_in(effect) {
+        if healthy > 0 && !follows_rename(effect, service, proposal.services(), proposal.services()) {
             let text =
                 format!("{path} would {verb} every instance of {service}, which has {healthy} healthy");
             findings.harm(HarmKind::FileLosesService, path, text);
@@ -143,6 +144,21 @@ fn evaluate_losses(effect: &FileEffect, proposal: &Proposal, findings: &mut Find
     }
     if effect.loses_all_members && effect.lost_services.is_empty() {
         findings.harm(HarmKind::FileLosesMembers, path, format!("{path} would {verb} all its members"));
+    }
+}
+
+/// Without a `mode`, an existing file keeps its own, because a service may depend on it. A file that has had those values before
+/// is not judged, because the reload exposes nothing there.
+fn evaluate_exposure(effect: &FileEffect, rule: &FileRule, findings: &mut Findings) {
+    let is_written = match &effect.fate {
+        Fate::Contents(new) => effect.old.as_ref() != Some(new),
+        Fate::Held(HoldReason::Unverified) | Fate::Failed(_) => false,
+        // It would be written as soon as the reason ends.
+        Fate::Held(_) => effect.is_redefined || effect.was_unverified,
+    };
+    if effect.gains_secret && effect.is_public && is_written && !rule.has_mode() {
+        let text = format!("{} {}", effect.path, would_expose(&rule.plan.path));
+        findings.harm(HarmKind::FileExposesSecret, &effect.path, text);
     }
 }
 

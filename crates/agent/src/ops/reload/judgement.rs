@@ -115,7 +115,7 @@ impl Window {
         let is_throttled = outcome == Outcome::Throttled;
         self.count(outcome, began);
         if has_failed {
-            return self.judge_failure(now);
+            return self.evaluate_failure(now);
         }
 
         // A load balancer needs some seconds to find its backends down, so only a run that begins after those ends the window.
@@ -159,7 +159,7 @@ impl Window {
     }
 
     /// A failure never ends the window in favour of the change, because it may be the first of many.
-    fn judge_failure(&self, now: Instant) -> Decision {
+    fn evaluate_failure(&self, now: Instant) -> Decision {
         if self.is_down(now) {
             Decision::Failed(self.tally.last_error.clone())
         } else if self.keeps_failing(now) {
@@ -266,7 +266,7 @@ mod tests {
         (baseline, end)
     }
 
-    fn judge(before: &str, after: &str, tolerance: Duration) -> (&'static str, u64) {
+    fn evaluate(before: &str, after: &str, tolerance: Duration) -> (&'static str, u64) {
         let mut window = baseline(before).0.window_with(tolerance, Instant::ORIGIN);
         decide(after, VERIFY_PAUSE, |outcome, began, now| window.on_run(outcome, began, now))
     }
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn change_is_judged_by_all_runs_of_its_window() {
+    fn change_is_evaluated_by_all_runs_of_its_window() {
         for (case, before, after, expected) in [
             ("nothing fails", ".", ".", ("passed", 5)),
             ("a restart", ".", "xxxxxxx|.", ("passed", 6)),
@@ -309,22 +309,22 @@ mod tests {
             ("a failure, and a rate limit", ".", "x|4", ("unknown", 19)),
             ("an outage behind a rate limit", ".", "x4", ("failed", 4)),
         ] {
-            assert_eq!(judge(before, after, Duration::ZERO), expected, "{case}");
+            assert_eq!(evaluate(before, after, Duration::ZERO), expected, "{case}");
         }
     }
 
     #[test]
     fn own_tolerance_of_a_check_is_honoured_up_to_a_limit() {
-        assert_eq!(judge(".", "xxxxxxxxxxxxxxxxxxxx|.", Duration::from_secs(20)), ("passed", 12));
-        assert_eq!(judge(".", "x", Duration::from_secs(20)), ("failed", 20));
-        assert_eq!(judge(".", "x", Duration::from_hours(1)), ("failed", 60));
+        assert_eq!(evaluate(".", "xxxxxxxxxxxxxxxxxxxx|.", Duration::from_secs(20)), ("passed", 12));
+        assert_eq!(evaluate(".", "x", Duration::from_secs(20)), ("failed", 20));
+        assert_eq!(evaluate(".", "x", Duration::from_hours(1)), ("failed", 60));
     }
 
     #[test]
     fn every_disturbance_within_the_tolerance_passes() {
         for bits in 0..=u8::MAX {
             let start: String = (0..8).map(|at| if bits >> at & 1 == 1 { 'x' } else { '.' }).collect();
-            assert_eq!(judge(".", &format!("{start}|."), Duration::ZERO).0, "passed", "{start}");
+            assert_eq!(evaluate(".", &format!("{start}|."), Duration::ZERO).0, "passed", "{start}");
         }
     }
 }

@@ -7,10 +7,8 @@
 //! Invariants: the agent reads only the paths that it was started with, and a client supplies no path and no setting. The files
 //! that take effect are the ones that were previewed. Nothing takes effect for a dry run, or for a client that has gone.
 
-mod backends;
 mod completion;
 mod duties;
-mod exposure;
 mod files;
 mod findings;
 mod judgement;
@@ -18,12 +16,12 @@ mod needed_keys;
 mod preview;
 mod probes;
 mod progress;
+mod renames;
 pub(crate) mod review;
 mod rollback;
 mod services;
 mod settings;
 mod signal;
-mod suspension;
 mod trials;
 mod verification;
 
@@ -99,9 +97,6 @@ impl Reloads {
             return cx.respond(client, Response::Done(Err(why.to_owned())));
         }
 
-        if !flags.is_dry_run {
-            cx.emit(Effect::PinTemplates);
-        }
         cx.out.preflight(PreflightRequest { is_staged: flags.is_staged, ..reloader.preflight(cx.settings) });
         self.current = Some(Box::new(Request {
             client: Some(client),
@@ -194,7 +189,13 @@ impl Reloads {
                 let flags = &reloader.sources().flags;
                 let proposed = merge(&preflight.files, flags).expect("the plan has merged them").file;
                 settings::compare(&proposed, &plan, reloader, &mut request.findings, cx);
-                request.stage = Stage::Previewing(Box::new(Preview::begin(preflight, plan, view, cx)));
+                request.stage = Stage::Previewing(Box::new(Preview::begin(
+                    preflight,
+                    plan,
+                    request.flags.is_dry_run,
+                    view,
+                    cx,
+                )));
                 self.current = Some(request);
             }
             Err(why) => {

@@ -6,12 +6,12 @@
 //! Invariant: a preview ends only when its commands have ended and its drafts are removed, even if it is cancelled.
 
 use super::duties::{self, Comparison};
-use super::exposure::Exposure;
 use super::findings::Findings;
 use super::needed_keys::NeededKeys;
 use super::trials::Trials;
 use super::verification::Change;
 use super::{files, services, settings};
+use crate::config::generation::Generation;
 use crate::config::lists::{FileSet, Verdict};
 use crate::config::reload::Plan;
 use crate::cx::Cx;
@@ -19,7 +19,7 @@ use crate::cx::effect::Effect;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::features::duties::Listing;
-use crate::features::files::{Fate, FileEffect, FilePreview, Proposal};
+use crate::features::files::{Arrival, Cluster, Fate, FileEffect, Previews, Proposal};
 use crate::io::preflight::Preflight;
 use crate::io::render::{RenderId, RenderOutput};
 use crate::io::{ChildId, ChildStatus, FileId};
@@ -39,10 +39,10 @@ pub(super) struct Preview {
     duties: Duties,
     /// `None` until all checks have a result.
     proposal: Option<Arc<Proposal>>,
-    file: Option<FilePreview>,
+    /// Set while the files are previewed.
+    files: Option<Previews>,
     effects: Vec<FileEffect>,
-    /// `None` until all files have an effect.
-    exposure: Option<Exposure>,
+    is_dry_run: bool,
     needed_keys: NeededKeys,
     /// Set by an answer, because nothing else may cause the tick that acts on it.
     has_news: bool,
@@ -56,12 +56,28 @@ pub(crate) enum Answer<'a> {
     Rendered(RenderId, RenderOutput),
     Value(&'a Scope, Outcome),
     Voters(u64, &'a Answers),
-    /// The files that every user can read.
-    Public(Vec<Vec<u8>>),
+}
+
+impl Answer<'_> {
+    pub(super) fn give_to(self, previews: &mut Previews, cx: &mut Cx<'_>) {
+        match self {
+            Answer::Child(id, status, output) => previews.on_arrival(Arrival::Child(id, status, output), cx),
+            Answer::File(id, result) => previews.on_arrival(Arrival::File(id, result), cx),
+            Answer::Rendered(id, output) => previews.on_arrival(Arrival::Rendered(id, output), cx),
+            Answer::Value(scope, outcome) => previews.on_value(scope, outcome, cx),
+            Answer::Voters(..) => {}
+        }
+    }
 }
 
 impl Preview {
-    pub(super) fn begin(preflight: Preflight, plan: Plan, view: View<'_>, cx: &mut Cx<'_>) -> Preview {
+    pub(super) fn begin(
+        preflight: Preflight,
+        plan: Plan,
+        is_dry_run: bool,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) -> Preview {
         let listing = duties::needs_listing(&plan.dynamic, &cx.settings.dynamic).then(|| {
             let (listing, questions) = view.features.duties.report().listing(cx);
             (cx.fan_out(FanOutOwner::Reload, questions), listing)
@@ -74,14 +90,14 @@ impl Preview {
                 &cx.settings.dynamic.encrypted_prefixes,
                 &plan.dynamic.encrypted_prefixes,
             ),
-            exposure: None,
+            is_dry_run,
             trials: Trials::new(&plan.dynamic, view, cx),
             preflight,
             plan,
             listing,
             duties: Duties::default(),
             proposal: None,
-            file: None,
+            files: None,
             effects: Vec::new(),
             has_news: true,
         }
@@ -89,23 +105,15 @@ impl Preview {
 
     pub(super) fn on_answer(&mut self, answer: Answer<'_>, cx: &mut Cx<'_>) {
         self.has_news = true;
-        match (answer, &mut self.file) {
+        match (answer, &mut self.files) {
             (Answer::Voters(number, answers), _) => {
                 if let Some((_, listing)) = self.listing.take_if(|(awaited, _)| *awaited == number) {
                     self.duties = listing.merged(answers, cx).duties;
                 }
             }
+            (answer, Some(files)) => answer.give_to(files, cx),
             (Answer::Child(id, status, output), None) => self.trials.on_child(id, status, output, cx),
-            (Answer::Child(id, status, output), Some(file)) => file.on_child(id, status, output, cx),
-            (Answer::File(id, result), Some(file)) => file.on_file(id, result, cx),
-            (Answer::Rendered(id, output), Some(file)) => file.on_rendered(id, output, cx),
-            (Answer::Value(scope, outcome), Some(file)) => file.on_value(scope, outcome, cx),
             (Answer::Value(scope, outcome), None) => self.needed_keys.on_value(scope, outcome),
-            (Answer::Public(paths), _) => {
-                if let Some(exposure) = &mut self.exposure {
-                    exposure.on_answer(paths);
-                }
-            }
             // It was given up.
             (Answer::File(..) | Answer::Rendered(..), None) => {}
         }
@@ -116,17 +124,16 @@ impl Preview {
         self.trials.cancel(now);
         self.plan.dynamic.files.clear();
         self.needed_keys.cancel();
-        if let Some(file) = &mut self.file {
-            file.cancel(now);
+        if let Some(files) = &mut self.files {
+            files.cancel(now);
         }
     }
 
     /// What it waits for, as a phrase for people.
     pub(super) fn awaits(&self) -> String {
-        match &self.file {
-            Some(file) => file.awaits(),
+        match &self.files {
+            Some(files) => files.awaits(),
             None if self.needed_keys.is_busy() => "the values of the encrypted prefixes".to_owned(),
-            None if self.exposure.is_some() => "the modes of the generated files".to_owned(),
             None => self.trials.awaits().unwrap_or_else(|| "the voters' list of duties".to_owned()),
         }
     }
@@ -137,28 +144,18 @@ impl Preview {
         if !self.trials.advance(cx) || self.listing.is_some() {
             return false;
         }
+
         if self.proposal.is_none() {
             self.proposal = Some(self.propose(view, cx));
+            let Generation { entries, .. } = Generation::unread(&self.plan.dynamic.files);
+            let prefixes = self.plan.dynamic.encrypted_prefixes.clone();
+            let cluster = Cluster { proposal: self.proposal.clone(), prefixes };
+            self.files = Some(Previews::new(entries, cluster, !self.is_dry_run));
         }
-
-        if let Some(file) = &mut self.file {
-            file.on_tick(cx);
+        if let Some(mut files) = self.files.take_if(|files| files.advance(view.features.files.report(), cx)) {
+            self.effects = files.take_effects();
         }
-        self.effects.extend(self.file.take_if(|file| file.is_done()).map(FilePreview::into_effect));
-        if self.file.is_none()
-            && let Some((rule, proposal)) =
-                self.plan.dynamic.files.get(self.effects.len()).zip(self.proposal.as_ref())
-        {
-            let prefixes = &self.plan.dynamic.encrypted_prefixes;
-            self.file = Some(view.features.files.report().preview(rule, prefixes, proposal, cx));
-        }
-        if self.file.is_some() {
-            return false;
-        }
-
-        let rules = &self.plan.dynamic.files;
-        let exposure = self.exposure.get_or_insert_with(|| Exposure::begin(&self.effects, rules, cx));
-        exposure.advance(cx.clock.now) && self.needed_keys.advance(cx)
+        self.files.is_none() && self.needed_keys.advance(cx)
     }
 
     /// The cluster with this host as the new settings would make it.
@@ -203,7 +200,6 @@ impl Preview {
                 effect.old.is_some() && view.features.files.report().may_have_values(&rule.plan.path, cx);
         }
         files::evaluate(&self.effects, proposed, current, proposal, findings);
-        self.exposure.as_ref().expect("the preview has ended").evaluate(findings);
         self.needed_keys.evaluate(findings);
     }
 
@@ -232,8 +228,7 @@ impl Preview {
         earliest([
             self.has_news.then_some(Instant::ORIGIN),
             self.trials.deadline(),
-            self.file.as_ref().and_then(FilePreview::deadline),
-            self.exposure.as_ref().and_then(Exposure::deadline),
+            self.files.as_ref().and_then(Previews::deadline),
             self.needed_keys.deadline(),
         ])
     }

@@ -1,35 +1,32 @@
-//! Takes back what a reload has changed about generated files, and nothing else.
+//! Switches the generated files back to the whole generation that a failed reload has replaced, and changes nothing else.
 //!
-//! A changed entry and its template return from memory, and go on following their services. A new entry is suspended, and its
-//! file becomes what it was. Invariant: if one of the previous templates would now do harm, nothing is taken back.
+//! The previous entries and templates return from memory, and go on following their services. A file that the reload has added
+//! becomes what it was. Invariant: if one of the previous templates would now do harm, nothing is taken back.
 
 use super::completion::Completion;
 use super::preview::Answer;
-use super::suspension::Suspension;
 use crate::config::Dynamic;
 use crate::config::entry::file::FileRule;
+use crate::config::generation::{Entry, Generation, Withdrawn};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, Restoration};
-use crate::features::files::{Fate, FileEffect, FilePreview, FileState, Reply};
-use crate::limits::RELOAD_WAIT;
+use crate::features::files::{Cluster, Evidence, Fate, FileEffect, FileState, HoldReason, Previews};
 use crate::records::View;
-use crate::render::given_templates::GivenTemplates;
-use crate::render::template::Template;
-use villein_core::time::{Instant, earliest};
+use std::path::PathBuf;
+use villein_core::time::Instant;
 
-/// How the generated files were defined before a reload, as far as it changes them.
+/// The generation from before a reload.
 #[derive(Debug, Default)]
 pub(super) struct Previous {
-    changed: Vec<ChangedEntry>,
-    added: Suspension,
+    generation: Generation,
+    /// Its entries that the reload changes or removes.
+    differing: Vec<Difference>,
 }
 
+/// What the file of such an entry showed.
 #[derive(Debug)]
-struct ChangedEntry {
-    /// The previous entry, with the `mode`, `owner` and `group` of the new one.
-    rule: FileRule,
-    template: Option<Template>,
-    /// What the file showed then.
+struct Difference {
+    path: PathBuf,
     services: Vec<String>,
     had_members: bool,
 }
@@ -38,21 +35,12 @@ struct ChangedEntry {
 pub(super) struct Rollback {
     previous: Previous,
     step: Step,
-    /// Whether the next step can be judged without any further input.
-    is_due: bool,
 }
 
 #[derive(Debug)]
 enum Step {
-    /// The changed entry at this place is rendered as it was.
-    Previewing(usize, Option<Box<FilePreview>>),
-    /// A round that works on a new entry could overwrite its restored file.
-    AwaitingRounds {
-        until: Instant,
-    },
-    Restoring(Completion),
-    /// The programs of the suspended entries are reloaded last, because their other files may have referred to those.
-    Reloading,
+    Previewing(Box<Previews>),
+    Switching(Completion),
 }
 
 /// How a rollback has ended.
@@ -66,122 +54,125 @@ pub(super) enum Outcome {
 
 impl Previous {
     /// `effects` has one element for each entry of the `proposed` settings, which are not in effect yet.
-    pub(super) fn new(effects: &mut [FileEffect], proposed: &Dynamic, view: View<'_>) -> Previous {
-        let mut previous = Previous::default();
-        for (effect, rule) in effects.iter_mut().zip(&proposed.files).filter(|(one, _)| one.is_redefined) {
-            match view.features.files.report().definition(&rule.plan.path) {
-                // After a start or a signal, the agent may have no template yet, or may have read the new one during the preview.
-                Some((old, template))
-                    if old.is_same(rule) && (template.is_none() || template == effect.template.as_ref()) => {}
-                Some((old, template)) => previous.changed.push(ChangedEntry {
-                    rule: old.with_permissions_of(rule),
-                    template: template.cloned(),
-                    services: std::mem::take(&mut effect.running_services),
-                    had_members: effect.has_running_members,
-                }),
-                // If the preview could not read the file, its previous bytes are unknown.
-                None if effect.was_read => previous.added.add(rule, &effect.path, effect.old.take()),
-                None => {}
+    pub(super) fn new(
+        effects: &mut [FileEffect],
+        proposed: &Dynamic,
+        view: View<'_>,
+        cx: &Cx<'_>,
+    ) -> Previous {
+        let mut generation = Generation { is_rollback: true, ..view.features.files.report().generation(cx) };
+
+        let mut differing = Vec::new();
+        for Entry { rule, template } in &mut generation.entries {
+            let mut difference =
+                Difference { path: rule.plan.path.clone(), services: Vec::new(), had_members: false };
+            if let Some(at) = proposed.files.iter().position(|new| new.plan.path == rule.plan.path) {
+                let (new, effect) = (&proposed.files[at], &effects[at]);
+                // After a start, the agent may have no template yet.
+                if template.is_none() && rule.is_same(new) {
+                    template.clone_from(&effect.template);
+                }
+                if rule.is_same(new) && *template == effect.template {
+                    continue;
+                }
+                *rule = rule.with_permissions_of(new);
+                difference.services.clone_from(&effect.running_services);
+                difference.had_members = effect.has_running_members;
+            }
+            differing.push(difference);
+        }
+
+        // If the preview could not read a new file, its previous bytes are unknown.
+        for (effect, rule) in effects.iter_mut().zip(&proposed.files) {
+            if effect.was_read && generation.entry(&rule.plan.path).is_none() {
+                generation.withdrawn.push(Withdrawn { rule: rule.clone(), contents: effect.old.take() });
             }
         }
-        previous
+        Previous { generation, differing }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.changed.is_empty() && self.added.is_empty()
+        self.differing.is_empty() && self.generation.withdrawn.is_empty()
     }
 
-    /// Puts the entries into effect. The other files keep the templates that they have now.
-    fn restore(&mut self, view: View<'_>, cx: &mut Cx<'_>) {
-        let mut templates = GivenTemplates::default();
-        let mut rules = Vec::new();
-        for rule in cx.settings.dynamic.files.iter().filter(|rule| !self.added.has(rule)) {
-            let path = &rule.plan.path;
-            if let Some(entry) = self.changed.iter().find(|entry| entry.rule.plan.path == *path) {
-                templates.pin(path, entry.template.as_ref());
-                rules.push(entry.rule.clone());
-            } else {
-                let running = view.features.files.report().definition(path);
-                templates.give(path, running.and_then(|(_, template)| template));
-                rules.push(rule.clone());
-            }
-        }
+    /// Whether it has had this file, or another of the same program.
+    pub(super) fn has_program_of(&self, rule: &FileRule) -> bool {
+        let mut rules = self.generation.entries.iter().map(|entry| &entry.rule);
+        rules.any(|old| old.plan.path == rule.plan.path || old.reload == rule.reload)
+    }
 
-        // Operations on files are performed in order, so these files are back before the others are checked.
-        self.added.begin(cx);
-        cx.emit(Effect::RestoreFiles(Box::new(Restoration { rules, templates, paths: self.paths() })));
+    fn differing_entries(&self) -> impl Iterator<Item = &Entry> {
+        self.differing.iter().filter_map(|difference| self.generation.entry(&difference.path))
     }
 
     fn paths(&self) -> Vec<String> {
-        let changed = self.changed.iter().map(|entry| entry.rule.shown_path());
-        changed.chain(self.added.paths().map(str::to_owned)).collect()
+        let withdrawn = self.generation.withdrawn.iter().map(|file| file.rule.shown_path());
+        self.differing_entries().map(|entry| entry.rule.shown_path()).chain(withdrawn).collect()
     }
 
-    /// The restored entries whose programs do not have their files.
-    fn failures(&self, view: View<'_>) -> Vec<String> {
+    /// The restored files that their programs do not run.
+    fn failures(&self, view: View<'_>, cx: &Cx<'_>) -> Vec<String> {
         let files = view.features.files.report();
+        let mut rules = self.differing_entries().map(|entry| &entry.rule).collect::<Vec<_>>();
+        rules.extend(self.generation.withdrawn.iter().map(|file| &file.rule));
+
         let mut failures = Vec::new();
-        for ((path, file), (_, program)) in files.files().zip(files.programs()) {
-            if self.changed.iter().all(|entry| entry.rule.plan.path != program.rule.plan.path) {
-                continue;
-            }
-            failures.extend(match (&file.state, program.reply.map(|(_, reply)| reply)) {
-                (Some(FileState::Current { .. }), None | Some(Reply::Current)) => None,
-                (Some(FileState::Current { .. }), Some(reply)) => {
-                    Some(format!("{path}: the program {reply}"))
+        for ((path, file), program) in files.files().zip(files.programs(cx)) {
+            let is_restored = rules.iter().any(|rule| rule.plan.path == program.rule.plan.path);
+            let shares_program =
+                rules.iter().any(|rule| rule.reload.is_some() && rule.reload == program.rule.reload);
+            failures.extend(match (&file.state, program.evidence) {
+                (Some(FileState::Failed { why, .. }), _) if is_restored => Some(format!("{path}: {why}")),
+                (Some(FileState::Held(reason)), _) if is_restored => Some(format!("{path}: {reason}")),
+                (None, _) if is_restored => Some(format!("{path} has not been written yet")),
+                (_, Some((_, evidence)))
+                    if (is_restored || shares_program) && *evidence != Evidence::Loaded =>
+                {
+                    Some(format!("{path}: the program {evidence}"))
                 }
-                (Some(FileState::Failed { why, .. }), _) => Some(format!("{path}: {why}")),
-                (Some(FileState::Held(reason)), _) => Some(format!("{path}: {reason}")),
-                (None, _) => Some(format!("{path} has not been written yet")),
+                _ => None,
             });
         }
-        failures.extend(self.added.failures().map(str::to_owned));
+        failures.extend(files.withdrawals().map(|(path, why)| format!("{path}: {why}")));
         failures
     }
 }
 
-impl ChangedEntry {
-    /// Compares the file as it would be now with what it was. The new template is no measure, because it may add services.
+impl Difference {
+    /// Compares the file as it would be now with what it was. The new template alone is no measure, because it may add services.
+    /// But instances that are missing with either template have gone for another reason, such as a drain.
     fn harm(&self, effect: &FileEffect) -> Option<String> {
         let path = &effect.path;
-        if let Some(service) = self.services.iter().find(|service| !effect.services.contains(service))
-            && matches!(effect.fate, Fate::Contents(_))
-        {
-            return Some(format!("{path} would have no instance of {service} any more"));
-        }
+        let shows_less =
+            !effect.lost_services.is_empty() || effect.has_running_members && !effect.has_members;
+        let missing = self.services.iter().find(|service| !effect.services.contains(service));
         match (&effect.fate, &effect.check) {
-            (Fate::Failed(why), _) => Some(format!("{path} could not be generated: {why}")),
+            (Fate::Held(HoldReason::TooFewMembers { .. }), _) if !shows_less => None,
             (Fate::Held(reason), _) => Some(format!("{path} could not be generated: {reason}")),
+            (Fate::Failed(why), _) => Some(format!("{path} could not be generated: {why}")),
             (Fate::Contents(_), Some(Err(why))) => Some(format!("{path} would fail its check: {why}")),
-            (Fate::Contents(_), _) if self.had_members && !effect.has_members => {
-                Some(format!("{path} would have no members any more"))
-            }
-            (Fate::Contents(_), _) => None,
+            (Fate::Contents(_), _) if !shows_less => None,
+            (Fate::Contents(_), _) => match missing {
+                Some(service) => Some(format!("{path} would have no instance of {service} any more")),
+                None if self.had_members && !effect.has_members => {
+                    Some(format!("{path} would have no members any more"))
+                }
+                None => None,
+            },
         }
     }
 }
 
 impl Rollback {
-    pub(super) fn new(previous: Previous) -> Rollback {
-        Rollback { previous, step: Step::Previewing(0, None), is_due: true }
+    pub(super) fn new(previous: Previous, cx: &Cx<'_>) -> Rollback {
+        let cluster = Cluster { proposal: None, prefixes: cx.settings.dynamic.encrypted_prefixes.clone() };
+        let previews = Previews::new(previous.differing_entries().cloned().collect(), cluster, true);
+        Rollback { previous, step: Step::Previewing(previews.into()) }
     }
 
     pub(super) fn on_answer(&mut self, answer: Answer<'_>, cx: &mut Cx<'_>) {
-        self.is_due = true;
-        match (&mut self.step, answer) {
-            (Step::Previewing(_, Some(file)), Answer::Child(id, status, output)) => {
-                file.on_child(id, status, output, cx);
-            }
-            (Step::Previewing(_, Some(file)), Answer::File(id, result)) => file.on_file(id, result, cx),
-            (Step::Previewing(_, Some(file)), Answer::Value(scope, outcome)) => {
-                file.on_value(scope, outcome, cx);
-            }
-            (Step::Previewing(_, Some(file)), Answer::Rendered(id, output)) => {
-                file.on_rendered(id, output, cx)
-            }
-            (_, Answer::Child(id, status, _)) => self.previous.added.on_child(id, status),
-            (_, Answer::File(id, result)) => self.previous.added.on_file(id, result, cx),
-            (_, Answer::Rendered(..) | Answer::Value(..) | Answer::Voters(..) | Answer::Public(_)) => {}
+        if let Step::Previewing(previews) = &mut self.step {
+            answer.give_to(previews, cx);
         }
     }
 
@@ -192,67 +183,42 @@ impl Rollback {
         view: View<'_>,
         cx: &mut Cx<'_>,
     ) -> Option<Outcome> {
-        self.is_due = false;
-        let files = view.features.files.report();
         match &mut self.step {
-            Step::Previewing(at, Some(file)) => {
-                file.on_tick(cx);
-                if file.is_done() {
-                    if let Some(harm) = self.previous.changed[*at].harm(file.effect()) {
-                        return Some(Outcome::Refused(format!("as it was before, {harm}")));
-                    }
-                    let next = Step::Previewing(*at + 1, None);
-                    self.enter(next);
+            Step::Previewing(previews) => {
+                if !previews.advance(view.features.files.report(), cx) {
+                    return None;
                 }
-            }
-            Step::Previewing(at, file @ None) => match self.previous.changed.get(*at) {
-                Some(entry) => {
-                    *file = Some(Box::new(files.preview_previous(&entry.rule, entry.template.as_ref(), cx)));
+                let effects = previews.take_effects();
+                let mut harms =
+                    self.previous.differing.iter().zip(&effects).filter_map(|(was, effect)| was.harm(effect));
+                if let Some(harm) = harms.next() {
+                    return Some(Outcome::Refused(format!("as it was before, {harm}")));
                 }
-                None => self.enter(Step::AwaitingRounds { until: cx.clock.now + RELOAD_WAIT }),
-            },
-            Step::AwaitingRounds { until } => {
                 if let Some(why) = obstacle {
                     return Some(Outcome::Refused(why.to_owned()));
                 }
-                let is_busy =
-                    files.waits().any(|(path, _)| self.previous.added.paths().any(|own| own == path));
-                if !is_busy {
-                    self.previous.restore(view, cx);
-                    let mut completion = Completion::new(cx.clock.now);
-                    completion.on_applied();
-                    self.enter(Step::Restoring(completion));
-                } else if *until <= cx.clock.now {
-                    return Some(Outcome::Refused("the update of a new file does not end".to_owned()));
-                }
+
+                let (generation, paths) = (self.previous.generation.clone(), self.previous.paths());
+                cx.emit(Effect::RestoreFiles(Box::new(Restoration { generation, paths })));
+                let mut completion = Completion::new(cx.clock.now);
+                completion.on_applied();
+                self.step = Step::Switching(completion);
+                None
             }
-            Step::Restoring(completion) => {
-                if completion.advance(view, cx).is_some() {
-                    self.enter(Step::Reloading);
-                }
-            }
-            Step::Reloading => {
-                if self.previous.added.advance(cx) {
-                    let failures = self.previous.failures(view);
-                    return Some(Outcome::Restored { paths: self.previous.paths(), failures });
-                }
+            Step::Switching(completion) => {
+                completion.advance(view, cx)?;
+                Some(Outcome::Restored {
+                    paths: self.previous.paths(),
+                    failures: self.previous.failures(view, cx),
+                })
             }
         }
-        None
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let of_step = match &self.step {
-            Step::Previewing(_, file) => file.as_ref().and_then(|file| file.deadline()),
-            Step::AwaitingRounds { until } => Some(*until),
-            Step::Restoring(completion) => Some(completion.deadline()),
-            Step::Reloading => self.previous.added.deadline(),
-        };
-        earliest([self.is_due.then_some(Instant::ORIGIN), of_step])
-    }
-
-    fn enter(&mut self, step: Step) {
-        self.step = step;
-        self.is_due = true;
+        match &self.step {
+            Step::Previewing(previews) => previews.deadline(),
+            Step::Switching(completion) => Some(completion.deadline()),
+        }
     }
 }

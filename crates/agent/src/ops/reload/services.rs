@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::backends::Backends;
 use super::findings::{Action, Findings, HarmKind, Kind};
+use super::renames::{follows_rename, reads_other_name};
 use crate::config::Dynamic;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
@@ -117,12 +117,11 @@ pub(super) fn retire(findings: &mut Findings, cx: &mut Cx<'_>) {
 /// Whether a service is the old name in a proper rename: its instances have their new name already, and this host's files follow
 /// that. A typo adds its name in the same reload, and a host without such a file cannot tell what the load balancers read.
 fn is_renamed(service: &str, proposal: &Proposal, effects: &[FileEffect], cx: &Cx<'_>) -> bool {
-    let backends = Backends::of(service, cx.services);
+    let (before, after) = (cx.services, proposal.services());
     let mut losers =
         effects.iter().filter(|effect| effect.lost_services.iter().any(|lost| ServiceName(lost).is(service)));
-    backends.have_other_name(service, cx.services, proposal.services())
-        && effects.iter().any(|effect| backends.are_all_in(effect))
-        && losers.all(|effect| backends.stay_in(effect))
+    effects.iter().any(|effect| reads_other_name(effect, service, before, after))
+        && losers.all(|effect| follows_rename(effect, service, before, after))
 }
 
 fn names(settings: &Dynamic) -> BTreeSet<ServiceName<&str>> {

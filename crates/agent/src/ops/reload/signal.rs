@@ -84,8 +84,6 @@ impl Signals {
         let mut findings = Findings::default();
         findings.learn_secrets(reloader, files);
 
-        // A file that fails must not read its new template before the verdict.
-        cx.emit(Effect::PinTemplates);
         let mut reads = BTreeMap::new();
         for (at, rule) in plan.dynamic.files.iter().enumerate() {
             if let Source::Template(path) = &rule.source {
@@ -149,7 +147,7 @@ impl Signals {
 
         // The files have been read, so an error means only that the driver has no findings to add.
         signal.stage =
-            Stage::Previewing(Box::new(Preview::begin(result.unwrap_or_default(), *plan, view, cx)));
+            Stage::Previewing(Box::new(Preview::begin(result.unwrap_or_default(), *plan, false, view, cx)));
         self.current = Some(signal);
     }
 

@@ -119,8 +119,10 @@ impl Trials {
         let before = current.duties.iter().find(|old| old.name == rule.name);
         let is_eligible =
             before.is_some() && !view.features.duties.report().blocked().contains_key(&rule.name);
+        // A check with `may_fail` may select a role, so only a host that passes the old one has to pass the new one.
+        let must_pass = !rule.may_fail || view.features.duties.report().passes_check(&rule.name);
         let old_check = before.map_or(&[][..], |old| old.check.as_slice());
-        self.add(Subject::Duty(rule.name.clone()), check, old_check, is_eligible && !rule.may_fail);
+        self.add(Subject::Duty(rule.name.clone()), check, old_check, is_eligible && must_pass);
     }
 
     fn add(&mut self, subject: Subject, rule: &CheckRule, before: &[CheckRule], is_healthy: bool) {

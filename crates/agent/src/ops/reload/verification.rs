@@ -1,6 +1,6 @@
 //! Applies a previewed change, judges it by its result, and has a bad one taken back.
 //!
-//! Invariants: a change is taken back only if a program has rejected its file, or a check that has passed just before keeps failing.
+//! Invariants: a change is taken back only if a program has not loaded its file, or a check that has passed just before keeps failing.
 //! A forced change is never taken back. Once the change is applied, all this goes on without a client.
 
 use super::completion::{self, Completion};
@@ -10,12 +10,12 @@ use super::probes::Probes;
 use super::progress;
 use super::rollback::{Outcome, Previous, Rollback};
 use crate::config::Dynamic;
+use crate::config::generation::{Entry, Generation};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::features::files::{Fate, FileEffect, FileState, ReloadFault};
 use crate::io::preflight::Preflight;
 use crate::records::View;
-use crate::render::given_templates::GivenTemplates;
 use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
@@ -27,7 +27,7 @@ const NOTHING_CHECKED: &str = "nothing was checked after the change, because thi
 #[derive(Debug)]
 pub(super) struct Change {
     preflight: Preflight,
-    templates: GivenTemplates,
+    generation: Generation,
     verification: Verification,
 }
 
@@ -64,10 +64,10 @@ impl Change {
         view: View<'_>,
         cx: &Cx<'_>,
     ) -> Change {
-        let mut templates = GivenTemplates::default();
+        let mut generation = Generation::default();
         let (mut changes_file, mut affects_program) = (false, false);
         for (effect, rule) in effects.iter().zip(&proposed.files) {
-            templates.give(&rule.plan.path, effect.template.as_ref());
+            generation.entries.push(Entry { rule: rule.clone(), template: effect.template.clone() });
 
             // A file that is held now may be written by the time that the new checks have their results.
             let is_changed = match &effect.fate {
@@ -78,17 +78,22 @@ impl Change {
             affects_program |= is_changed && rule.has_program();
         }
 
-        let failing = effects.iter().filter(|effect| effect.was_failing);
+        let previous = Previous::new(effects, proposed, view, cx);
         let verification = Verification {
             probes: changes_file.then(|| Probes::before(proposed, view, cx)),
-            already_failing: failing.map(|effect| effect.path.clone()).collect(),
-            previous: Previous::new(effects, proposed, view),
+            already_failing: effects
+                .iter()
+                .filter(|effect| effect.was_failing)
+                .map(|effect| effect.path.clone())
+                .chain(unloaded_files(&previous, view, cx))
+                .collect(),
+            previous,
             affects_program,
             is_forced,
             reloads: 0,
             step: Step::Completing(Completion::new(cx.clock.now)),
         };
-        Change { preflight, templates, verification }
+        Change { preflight, generation, verification }
     }
 
     /// Runs the checks before the change. Returns whether they have ended.
@@ -109,7 +114,7 @@ impl Change {
     }
 
     pub(super) fn apply(self, cx: &mut Cx<'_>) -> Verification {
-        cx.emit(Effect::ApplyConfig(Box::new(self.preflight), self.templates));
+        cx.emit(Effect::ApplyConfig(Box::new(self.preflight), self.generation));
         Verification { step: Step::Completing(Completion::new(cx.clock.now)), ..self.verification }
     }
 }
@@ -141,8 +146,10 @@ impl Verification {
             Step::Completing(completion) => {
                 let Some(ending) = completion.advance(view, cx) else { return false };
                 completion::report(ending, findings, view, cx);
-                if self.has_rejected_file(view) && !self.is_forced {
-                    self.take_back()
+                let unloaded = unloaded_files(&self.previous, view, cx);
+                let is_unloaded = unloaded.iter().any(|path| !self.already_failing.contains(path));
+                if is_unloaded && !self.is_forced {
+                    self.take_back(cx)
                 } else {
                     self.watch(Step::Checking, cx)
                 }
@@ -201,23 +208,14 @@ impl Verification {
         }
     }
 
-    /// A `reload` that fails whatever the file says, or a program that is frozen, says nothing about the change.
-    fn has_rejected_file(&self, view: View<'_>) -> bool {
-        view.features.files.report().files().any(|(path, file)| {
-            matches!(file.state, Some(FileState::Failed { .. }))
-                && matches!(file.reload_fault, Some(ReloadFault::Rejected | ReloadFault::Command))
-                && !self.already_failing.contains(&path)
-        })
-    }
-
     fn watch(&mut self, step: Step, cx: &Cx<'_>) -> Option<Step> {
         self.probes.as_mut()?.watch(cx.clock.now);
         Some(step)
     }
 
-    fn take_back(&mut self) -> Option<Step> {
+    fn take_back(&mut self, cx: &Cx<'_>) -> Option<Step> {
         let previous = std::mem::take(&mut self.previous);
-        (!previous.is_empty()).then(|| Step::TakingBack(Box::new(Rollback::new(previous))))
+        (!previous.is_empty()).then(|| Step::TakingBack(Box::new(Rollback::new(previous, cx))))
     }
 
     fn on_checked(&mut self, findings: &mut Findings, cx: &mut Cx<'_>) -> Option<Step> {
@@ -251,7 +249,7 @@ impl Verification {
             let text = "nothing was taken back, because no entry or template of a generated file has changed";
             fail(text.to_owned(), findings, cx);
         }
-        self.take_back()
+        self.take_back(cx)
     }
 
     fn on_taken_back(&mut self, outcome: Outcome, findings: &mut Findings, cx: &mut Cx<'_>) -> Option<Step> {
@@ -279,4 +277,20 @@ impl Verification {
 fn fail(text: String, findings: &mut Findings, cx: &mut Cx<'_>) {
     cx.log(Level::Warn, "agent", &format!("reload: {}", escape::line(&findings.redacted(&text))));
     findings.fail(text);
+}
+
+/// The files whose reload has failed, or whose program may run something else.
+fn unloaded_files(previous: &Previous, view: View<'_>, cx: &Cx<'_>) -> Vec<String> {
+    let files = view.features.files.report();
+    let unloaded = files.files().zip(files.programs(cx)).filter(|((_, file), program)| {
+        match (&file.state, file.reload_fault) {
+            // A new program may need its first file in order to start.
+            (Some(FileState::Failed { .. }), Some(ReloadFault::FailsEitherWay)) => {
+                previous.has_program_of(program.rule)
+            }
+            (Some(FileState::Failed { .. }), Some(_)) => true,
+            _ => program.evidence.is_some_and(|(_, evidence)| evidence.is_mismatch()),
+        }
+    });
+    unloaded.map(|((path, _), _)| path).collect()
 }

@@ -308,7 +308,7 @@ impl StatusCollector {
             );
         }
         let mut notes = mounts::notes(view.features.files.report(), cx.settings.dynamic.docker.is_some());
-        notes.extend(files::notes(view));
+        notes.extend(files::notes(view, cx));
         problems.extend(notes.into_iter().map(|note| (cx.node.name().into(), note)));
         doctor.begin(request, problems, reported, cluster::accepted(gathered, cx), cx);
     }

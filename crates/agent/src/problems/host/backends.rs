@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::config::entry::file::Probing;
 use crate::cx::Cx;
 use crate::features::files::Backend;
 use crate::limits::{PROBLEM_BACKENDS, PROBLEM_NAMES};
@@ -21,14 +22,15 @@ pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
 
     let unreachable = view.backends.unreachable(cx);
     let mut seen = BTreeSet::new();
-    for (path, backends) in view.features.files.report().backends() {
+    for (path, probing, backends) in view.features.files.report().backends() {
         let mut failing = Vec::new();
         let mut databases = Vec::new();
         for backend in backends.iter().filter(|backend| seen.insert(*backend)) {
             if let Some(failure) = unreachable.get(&backend) {
                 failing.push((backend, *failure));
             }
-            if backend.addr.port() == mysql::PORT && is_expected(backend, cx) {
+            if probing == Probing::Repeated && backend.addr.port() == mysql::PORT && is_expected(backend, cx)
+            {
                 databases.push(backend);
             }
         }

@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::config::entry::file::{FileRule, Source};
-use crate::features::files::{FileReport, FileState, HoldReason, ProgramReport, ReloadFault, Reply, Wait};
-use crate::limits::{STEP_OVERDUE, VALUE_OUTAGE};
+use crate::cx::Cx;
+use crate::features::duties::LeaseState;
+use crate::features::files::{
+    Abstention, Doubt, Evidence, FileReport, FileState, HoldReason, ProgramReport, ReloadFault, Wait,
+};
+use crate::limits::{EDIT_REMEMBERED, PROGRAM_GONE, STEP_OVERDUE, VALUE_OUTAGE};
 use crate::model::contact::StaleReason;
 use crate::model::kv::describe;
 use crate::model::problem::{Age, Code, Dependency, Problem, Severity, listed};
@@ -16,13 +20,18 @@ use villein_core::text::Text;
 use villein_core::time::Instant;
 
 /// At most one for each file.
-pub(super) fn problems(view: View<'_>, now: Instant) -> impl Iterator<Item = Problem> {
+pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Problem> {
+    let (now, should_run) = (cx.clock.now, should_programs_run(view, cx));
     let (files, unfollowed) = (view.features.files.report(), unfollowed(view, now));
     let overdue: BTreeMap<_, _> =
         files.waits().filter(|(_, (_, since))| now.since(*since) >= STEP_OVERDUE).collect();
-    files.files().zip(files.programs()).filter_map(move |((path, file), (_, program))| {
+    files.files().zip(files.programs(cx)).filter_map(move |((path, file), program)| {
         let problem = of_failure(&path, file, program.rule, view, now)
-            .or_else(|| of_mismatch(program, now))
+            .or_else(|| {
+                of_mismatch(program, now)
+                    .filter(|_| file.state != Some(FileState::Held(HoldReason::ShuttingDown)))
+            })
+            .or_else(|| of_stopped(program, now).filter(|_| should_run))
             .or_else(|| of_unwritable(&path, view))
             .or_else(|| of_hold(file))
             .or_else(|| {
@@ -40,6 +49,7 @@ pub(super) fn problems(view: View<'_>, now: Instant) -> impl Iterator<Item = Pro
                 Some(problem.because(&describe(*error)).aged(Age::lasting(*since, now)))
             })
             .or_else(|| of_check(program, now))
+            .or_else(|| of_edit(program, now))
             .or_else(|| of_kept(file))
             .or_else(|| of_invalid_keys(file));
         Some(problem?.of(path))
@@ -57,29 +67,76 @@ pub(super) fn warnings(view: View<'_>) -> impl Iterator<Item = Problem> {
 }
 
 /// What only `doctor` says.
-pub(crate) fn notes(view: View<'_>) -> impl Iterator<Item = Problem> {
-    view.features.files.report().programs().filter_map(|(path, ProgramReport { rule, reply, .. })| {
-        if let Some((_, reply @ Reply::Absent(_))) = reply {
-            let problem = Problem::new(Code::FileUnconfirmed, "not confirmed", remedy::unconfirmed_file());
-            return Some(problem.because(&format!("the program {reply}")).of(path));
-        }
-
-        let could_ask = matches!(rule.source, Source::Template(_)) && rule.loaded.is_none();
-        let program = ["HAProxy", "nginx"].into_iter().find(|name| could_ask && rule.reload_names(name))?;
-        let problem = Problem::new(Code::FileLoadedUnset, "has no 'loaded'", remedy::unset_loaded());
-        Some(problem.because(&format!("{program} can reject a file although its reload succeeds")).of(path))
+pub(crate) fn notes(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Problem> {
+    view.features.files.report().programs(cx).into_iter().filter_map(|program| {
+        let ProgramReport { rule, evidence, abstention, .. } = program;
+        let (why, remedy) = match (evidence, abstention) {
+            (Some((_, evidence)), _) if evidence.is_gone() => {
+                (format!("the program {evidence}"), remedy::unconfirmed_file())
+            }
+            (_, Some(abstention)) if is_for_load_balancer(rule) || abstention == Abstention::NoReaction => (
+                format!("a rejection would go unnoticed, because {abstention}"),
+                remedy::unobserved_program(),
+            ),
+            _ => return None,
+        };
+        Some(Problem::new(Code::FileUnconfirmed, "not confirmed", remedy).because(&why).of(rule.shown_path()))
     })
 }
 
+/// Those programs can reject a file although their reload succeeds.
+fn is_for_load_balancer(rule: &FileRule) -> bool {
+    matches!(rule.source, Source::Template(_))
+        && ["haproxy", "nginx", "openresty", "angie"].iter().any(|name| rule.reload_names(name))
+}
+
+/// A program may be stopped for maintenance, or because it runs only on the leader of a duty.
+fn should_programs_run(view: View<'_>, cx: &Cx<'_>) -> bool {
+    let (health, leases) = (view.features.health.report(), view.features.duties.report().leases());
+    let mut starters =
+        cx.settings.dynamic.duties.iter().filter(|duty| duty.start.is_some() || duty.run.is_some());
+    let is_standby = starters.any(|duty| !matches!(leases.get(&duty.name), Some(LeaseState::Held(_))));
+    health.drained_at().is_none() && !health.is_shutting_down() && !is_standby
+}
+
 fn of_mismatch(program: ProgramReport<'_>, now: Instant) -> Option<Problem> {
-    let (since, reply) = program.reply.filter(|(_, reply)| reply.is_mismatch())?;
-    let remedy = match reply {
-        Reply::Frozen => remedy::frozen_program(),
-        _ if program.is_edited => remedy::edited_file(),
-        _ => remedy::unloaded_file(program.rule.program_log()),
+    let (since, evidence) = program.evidence.filter(|(_, evidence)| evidence.is_mismatch())?;
+    let (remedy, severity) = match evidence {
+        // The checks of a program that has just stopped still pass for a moment.
+        Evidence::Unknown(Doubt::Refused(_)) if now.since(*since) < PROGRAM_GONE => return None,
+        Evidence::Unknown(Doubt::Refused(_)) => (remedy::unconfirmed_file(), Severity::Warning),
+        Evidence::Unknown(Doubt::Silent | Doubt::Loading) => (remedy::frozen_program(), Severity::Critical),
+        Evidence::Unknown(Doubt::Twice) => (remedy::second_program(), Severity::Critical),
+        _ if program.edited_since.is_some() => (remedy::edited_file(), Severity::Critical),
+        _ => (remedy::unloaded_file(program.rule.program_log()), Severity::Critical),
     };
-    let problem = Problem::new(Code::FileNotLoaded, "not loaded", remedy);
-    Some(problem.because(&format!("the program {reply}")).aged(Age::lasting(*since, now)))
+    let problem = Problem::new(Code::FileNotLoaded, "not loaded", remedy).with_severity(severity);
+    Some(problem.because(&format!("the program {evidence}")).aged(Age::lasting(*since, now)))
+}
+
+fn of_stopped(program: ProgramReport<'_>, now: Instant) -> Option<Problem> {
+    let (since, evidence) = program.evidence.filter(|(_, evidence)| evidence.is_gone())?;
+    if !program.has_run || now.since(*since) < PROGRAM_GONE {
+        return None;
+    }
+    let problem =
+        Problem::new(Code::FileNotLoaded, "not loaded", remedy::vanished_program(program.rule.program_log()));
+    let problem = problem.with_severity(Severity::Warning).because(&format!("the program {evidence}"));
+    Some(problem.aged(Age::lasting(*since, now)))
+}
+
+fn of_edit(program: ProgramReport<'_>, now: Instant) -> Option<Problem> {
+    let (since, why) = match (program.edited_since, program.overwritten_at) {
+        (Some(since), _) => (since, "its next update overwrites the edit"),
+        (None, Some(at)) if now.since(at) < EDIT_REMEMBERED => (at, "an update has overwritten the edit"),
+        _ => return None,
+    };
+    let what = format!("{} was edited", program.rule.shown_path());
+    Some(
+        Problem::new(Code::FileContents, &what, remedy::edited_file())
+            .because(why)
+            .aged(Age::lasting(since, now)),
+    )
 }
 
 fn of_check(program: ProgramReport<'_>, now: Instant) -> Option<Problem> {
@@ -106,12 +163,15 @@ fn of_failure(
     now: Instant,
 ) -> Option<Problem> {
     let (since, why) = file.failure.as_ref()?;
-    let remedy = match view.features.files.report().source_with_keys(path) {
-        _ if file.reload_fault == Some(ReloadFault::Rejected) => remedy::rejected_file(rule.program_log()),
-        _ if file.reload_fault == Some(ReloadFault::Frozen) => remedy::frozen_program(),
-        _ if file.reload_fault == Some(ReloadFault::FailsEitherWay) => remedy::stopped_program(),
-        Some(Source::Key(key)) => remedy::failing_copy(argument(key)),
-        Some(Source::Template(template)) => {
+    let remedy = match (file.reload_fault, view.features.files.report().source_with_keys(path)) {
+        (Some(ReloadFault::Rejected | ReloadFault::Died | ReloadFault::Withheld), _) => {
+            remedy::rejected_file(rule.program_log())
+        }
+        (Some(ReloadFault::Unconfirmed), _) => remedy::unloaded_file(rule.program_log()),
+        (Some(ReloadFault::Frozen), _) => remedy::frozen_program(),
+        (Some(ReloadFault::FailsEitherWay), _) => remedy::stopped_program(),
+        (_, Some(Source::Key(key))) => remedy::failing_copy(argument(key)),
+        (_, Some(Source::Template(template))) => {
             remedy::failing_file_with_keys(argument(template.as_os_str().as_encoded_bytes()))
         }
         _ => remedy::failing_file(),

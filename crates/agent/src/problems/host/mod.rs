@@ -41,7 +41,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(instances::problems(view.features.instances.report(), cx));
     all.extend(markers::problem(view.own_list.left_out()));
     all.extend(config::problem(&view.local.config, cx));
-    all.extend(files::problems(view, now));
+    all.extend(files::problems(view, cx));
     all.extend(mounts::problems(view.features.files.report()));
     all.extend(backends::problems(view, cx));
     all.extend(of_handlers(view, now));

@@ -7,7 +7,7 @@ use crate::model::remedy;
 use villein_core::text::Text;
 
 pub(super) fn problems(files: Report<'_>) -> impl Iterator<Item = Problem> {
-    files.mounted().filter_map(|(path, _, copies)| {
+    files.mounted().filter_map(|(path, copies)| {
         let holders = holders(copies)?;
         let problem =
             Problem::new(Code::FileCopyOutdated, &format!("outdated in {holders}"), remedy::replaced_mount());

@@ -113,7 +113,7 @@ pub(super) enum Later<'a> {
     ProbeCertificate { id: u64, validity: Validity },
     Inspected { exposed: ExposedFiles, writable: Vec<Vec<u8>> },
     Reviewed(Review),
-    Public(Vec<Vec<u8>>),
+    Public(#[expect(dead_code, reason = "it is only skipped")] Vec<Vec<u8>>),
 }
 
 impl<'a> Later<'a> {
@@ -145,7 +145,8 @@ impl<'a> Later<'a> {
                 Input::Inspected(Box::new(exposed.with_writable(writable)))
             }
             Later::Reviewed(review) => Input::Reviewed(Box::new(review.into())),
-            Later::Public(paths) => Input::Public(paths),
+            // A file operation answers that question now.
+            Later::Public(_) => Input::Tick,
         })
     }
 }

@@ -88,11 +88,10 @@ impl Record for Member {
     fn whole(&self) -> Value {
         let Member { name, port, tags, rtt_ms, .. } = self;
         let (addr, status) = (self.ip.map(|ip| ip.to_string()), self.status.to_string());
-        match &self.instance {
-            Some(Identity { host, id }) => {
-                context! { name, addr, port, tags, status, rtt_ms, host => host.to_string(), id }
-            }
-            None => context! { name, addr, port, tags, status, rtt_ms },
+        if let Some(Identity { host, id }) = &self.instance {
+            context! { name, addr, port, tags, status, rtt_ms, host => host.to_string(), id }
+        } else {
+            context! { name, addr, port, tags, status, rtt_ms }
         }
     }
 }
@@ -151,7 +150,7 @@ mod tests {
     /// Compares each field with the one that an iteration over the whole dictionary yields.
     fn assert_consistent(entry: &Value, keys: usize) {
         let pairs: Vec<_> =
-            entry.as_object().and_then(|all| all.try_iter_pairs()).expect("it is a map").collect();
+            entry.as_object().expect("it is an object").try_iter_pairs().expect("it is a map").collect();
         assert_eq!(pairs.len(), keys, "{entry}");
         let fields = pairs.iter().map(|(key, _)| (key.clone(), entry.get_item(key).expect("it is a map")));
         assert_eq!(fields.collect::<Value>().to_string(), entry.to_string());

@@ -4,7 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use villein_agent::io::{Action, ChildId, ChildStatus, Kill};
+use villein_agent::io::processes::{Family, Gap, Observation, ProcessId, Reader, Worker};
+use villein_agent::io::{Action, ChildId, ChildStatus, Input, Kill};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_sim::agents::world::Message;
@@ -16,6 +17,13 @@ pub(crate) struct Proxy {
     /// The contents that it runs; `None` while it is stopped.
     pub(crate) running: Option<String>,
     pub(crate) is_frozen: bool,
+    /// Whether the agent sees its processes.
+    pub(crate) is_visible: bool,
+    /// Why the agent may miss processes.
+    pub(crate) gap: Option<Gap>,
+    /// The times that it has read its file, and that it has loaded it.
+    pub(crate) reads: u64,
+    pub(crate) loads: u32,
     /// Whether it accepts the signal and does nothing.
     pub(crate) is_deaf: bool,
     /// Whether `reload-lb` fails while it is stopped, as `nginx -s reload` does.
@@ -45,6 +53,7 @@ impl Proxy {
         now: Instant,
     ) -> Option<Option<Message>> {
         if let Some((_, contents)) = self.loading.take_if(|(ready, _)| *ready <= now) {
+            self.loads += 1;
             self.running = Some(contents).filter(|contents| !contents.contains("CRASH"));
         }
         let file = |path: &str| files.get(path).map_or_default(ToString::to_string);
@@ -53,6 +62,9 @@ impl Proxy {
         };
 
         Some(match action {
+            Action::Observe { id, .. } if self.is_visible || self.gap.is_some() => {
+                Some(Input::Observed { id, observation: self.observe().into() }.into())
+            }
             Action::ProbeUrl { id, probe } if probe.port == PORT => self.ask().map(|answer| match answer {
                 Ok(body) => exit(id, 0, format!("HTTP/1.1 200 OK\n{body}")),
                 Err(why) => exit(id, 1, why),
@@ -71,6 +83,7 @@ impl Proxy {
                     return Some(Some(exit(id, 0, String::new())));
                 }
                 self.busy_until = now + self.busy_time;
+                self.reads += 1;
                 if self.running.is_some() && !self.is_frozen && !self.is_deaf && !contents.contains("REJECT")
                 {
                     self.loading = Some((now + self.load_time, contents));
@@ -84,6 +97,22 @@ impl Proxy {
             }
             _ => return None,
         })
+    }
+
+    fn observe(&self) -> Observation {
+        let reader = Reader {
+            id: ProcessId { pid: 1, start: 0 },
+            family: Family::HaProxy,
+            is_busy: self.loading.is_some(),
+            bytes_read: Some(self.reads * 1000),
+            shares_network: true,
+            workers: vec![Worker { id: ProcessId { pid: 2 + self.loads, start: 0 }, accepts: true }],
+        };
+        Observation {
+            readers: self.running.iter().filter(|_| self.is_visible).map(|_| reader.clone()).collect(),
+            gap: self.gap,
+            ..Observation::default()
+        }
     }
 
     /// It listens only if its file has a line for that.

@@ -191,7 +191,6 @@ impl Environment for Script {
             | Action::StopReplica
             | Action::ListDirectory(_)
             | Action::Preflight(PreflightRequest { given: Some(_), .. })
-            | Action::FindPublic(_)
             | Action::Exit(_) => {
                 return world.perform(host, action);
             }
@@ -306,6 +305,7 @@ impl Machine {
                     self.ports.get(&probe.port).map_or((1, "connection refused"), |found| (0, *found));
                 Message::Exited(id, ChildStatus::Exited(status), output.into())
             }
+            Action::Observe { id, .. } => Input::Observed { id, observation: Box::default() }.into(),
             Action::FindMounts(_) => Input::Mounts(self.mounts.clone().into()).into(),
             Action::ListListeners { id, ports } => {
                 let open = self.ports.iter().filter(|(port, _)| ports.contains(port));

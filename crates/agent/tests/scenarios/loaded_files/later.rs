@@ -49,6 +49,8 @@ fn restarted_agent_confirms_no_drain_before_it_has_asked() {
     site.proxy().running = Some(STRANGE.to_owned());
     site.proxy().is_deaf = true;
     site.restart_agent();
+    assert_has(&site.blockers(), "/lb.cfg is being updated");
+    site.pass(15);
     assert_has(&site.blockers(), "/lb.cfg is not loaded");
 }
 
@@ -67,7 +69,7 @@ fn outdated_program_delays_only_drains_that_its_revision_may_not_reflect() {
 
         site.proxy().running = Some(if is_known { earlier } else { STRANGE.to_owned() });
         site.proxy().is_deaf = true;
-        site.pass(60);
+        site.pass(80);
         assert_eq!(site.codes(), "bad file-not-loaded");
         assert_eq!(site.drain().is_empty(), is_known);
     }
@@ -79,11 +81,11 @@ fn edited_file_is_reported_and_never_reloaded() {
     site.write("/lb.cfg", &(site.file() + "mine"));
     site.proxy().steps.clear();
     site.pass(100);
-    assert_eq!(site.codes(), "", "the edit alone does no harm");
+    assert_eq!(site.codes(), "odd file-contents");
 
     site.proxy().running = Some(STRANGE.to_owned());
     site.pass(100);
-    assert_has(&site.problems(), "the file was edited");
+    assert_has(&site.problems(), "move the edit into the template");
     assert_eq!(site.proxy().count("reload"), 0);
 }
 
@@ -106,7 +108,7 @@ fn entry_without_reload_only_reports() {
     let mut site = Site::new(&json!({"loaded": "ask-lb", "reload": ""}));
     site.start_proxy();
     assert_ne!(site.drain(), "");
-    site.pass(10);
+    site.pass(20);
     assert!(!site.file().contains("server"), "nothing is rolled back");
     assert_eq!(site.codes(), "bad file-not-loaded");
 

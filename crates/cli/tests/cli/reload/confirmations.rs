@@ -27,7 +27,7 @@ fn reload_reports_what_the_program_has_made_of_its_file() {
 
     template("rejected");
     let failures = reload(&site.lb, "", 1)["failures"].to_string();
-    assert!(failures.contains("the program has rejected the file"), "{failures}");
+    assert!(failures.contains("the program has not loaded the file in time"), "{failures}");
     let log = site.lb.agent.output();
     assert!(!log.contains("retrying in 4s"), "the command makes one attempt: {log}");
 

@@ -121,7 +121,7 @@ fn signal_holds_a_harmful_template_back_and_applies_a_sound_one() {
 }
 
 #[test]
-fn entry_that_a_signal_has_held_back_is_still_judged_against_what_runs() {
+fn entry_that_a_signal_has_held_back_is_still_compared_with_what_runs() {
     let site = Site::with_file(244);
     configure(&site.lb, &json!({"files": [entry(&json!({"reload": "/no/such/program"}))]}));
     site.lb.agent.signal("HUP");

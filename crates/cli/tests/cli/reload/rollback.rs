@@ -172,7 +172,7 @@ fn rate_limit_takes_nothing_back() {
 }
 
 #[test]
-fn new_entries_are_suspended_and_the_other_settings_stay() {
+fn whole_generation_returns_and_the_other_settings_stay() {
     let mut proxy = Proxy::new(223);
     let lb = &proxy.site.lb;
     write(lb, "extra.j2", "broken\n");
@@ -185,14 +185,17 @@ fn new_entries_are_suspended_and_the_other_settings_stay() {
     let added = |path: &str| json!({"path": path, "template": "DIR/extra.j2", "reload": LOAD});
     proxy.set_files(&[main_entry(), added("DIR/new.cfg"), added("DIR/old.cfg")]);
     let report = proxy.reload("", 1);
-    assert_eq!(report["restored"], json!([proxy.path("new.cfg"), proxy.path("old.cfg")]));
+    assert_eq!(
+        report["restored"],
+        json!([proxy.path("plain"), proxy.path("new.cfg"), proxy.path("old.cfg")])
+    );
     assert_eq!(report["recovered"], true, "{report:#}");
 
     let lb = &proxy.site.lb;
     assert!(!lb.dir.path("new.cfg").exists());
     assert_eq!(proxy.running(), format!("{SERVERS}# by hand\n"));
     assert!(succeeds(lb, "members").contains("rack=7"));
-    assert!(!succeeds(lb, "info").contains("/plain"), "a removed entry does not return");
+    assert!(succeeds(lb, "info").contains("/plain"), "a removed entry returns");
 }
 
 #[test]
@@ -218,10 +221,11 @@ fn previous_template_that_would_lose_its_service_is_not_restored() {
         &proxy.site.web,
         &json!({"services": [
             {"name": "web", "port": 8080, "check": "tcp"}, {"name": "shop", "port": 8080, "check": "tcp"},
+            {"name": "store", "port": 8080, "check": "tcp"},
         ]}),
     );
     reload(&proxy.site.web, "", 0);
-    proxy.site.lb.sees("shop=well web=well");
+    proxy.site.lb.sees("shop=well store=well web=well");
 
     let mut offer = |service: &str, last_line: &str, status: i32| {
         proxy.settings["services"] = json!([{"name": service, "port": 8000, "check": "none"}]);
@@ -272,4 +276,53 @@ fn template_that_is_edited_during_the_preview_is_not_applied() {
     proxy.set_template("previewed\n");
     proxy.reload("", 0);
     assert_eq!(proxy.running(), format!("{SERVERS}previewed\n"));
+}
+
+#[test]
+fn moved_file_that_its_program_does_not_read_is_taken_back_with_its_entry() {
+    let proxy = Proxy::new(232);
+    let lb = &proxy.site.lb;
+    write(lb, "moved.j2", TEMPLATE);
+    let failing = format!("test ! -e DIR/moved.cfg && {LOAD}");
+    proxy.set_files(&[json!({"path": "DIR/moved.cfg", "template": "DIR/moved.j2", "reload": failing})]);
+    let report = proxy.reload("", 1);
+    assert_eq!(report["restored"], json!([proxy.path("lb.cfg"), proxy.path("moved.cfg")]));
+
+    succeeds(lb, "register -service=web -port=8081 -check=none");
+    proxy.await_running(&format!("server lb:8081\n{SERVERS}"));
+}
+
+#[test]
+fn check_that_needs_a_new_file_runs_once_that_is_created() {
+    let proxy = Proxy::new(229);
+    let lb = &proxy.site.lb;
+    write(lb, "cert.j2", "certificate\n");
+    let set_check = |check: &str| {
+        let certificate = json!({"path": "DIR/site.pem", "template": "DIR/cert.j2"});
+        proxy.set_files(&[entry(&json!({"reload": LOAD, "check": check})), certificate]);
+    };
+    proxy.set_template("crt site.pem");
+
+    set_check("test -s DIR/site.pem && grep -q typo {}");
+    assert_lists(&proxy.reload("-dry-run", 0), "warnings", "its check could not be run");
+    assert_eq!(proxy.reload("", 1)["result"], "harmful");
+    assert!(!lb.dir.path("site.pem").exists(), "a refusal changes nothing");
+
+    set_check("test -s DIR/site.pem && grep -q crt {}");
+    proxy.reload("", 0);
+    assert_eq!(proxy.running(), format!("{SERVERS}crt site.pem"));
+}
+
+#[test]
+fn typo_is_no_rename_although_another_service_has_the_same_servers() {
+    let proxy = Proxy::new(230);
+    let services = ["web", "shop", "store"].map(|name| json!({"name": name, "port": 8080, "check": "tcp"}));
+    configure(&proxy.site.web, &json!({"services": services}));
+    reload(&proxy.site.web, "", 0);
+    proxy.site.lb.sees("shop=well store=well web=well");
+
+    for (service, status) in [("shop", 0), ("shpo", 1), ("store", 0)] {
+        proxy.set_template(&format!("{{% for one in services.{service} %}}{{{{ one.name }}}}{{% endfor %}}"));
+        proxy.reload("", status);
+    }
 }

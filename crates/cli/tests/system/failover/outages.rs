@@ -12,7 +12,7 @@ fn outages_that_were_silent_are_reported() {
     assert_quiet();
 
     let expected = [
-        ("template web in line 17: Misspell on the standby", "reported [service-missing"),
+        ("template web in line 17: Misspell on the standby", "harmless [change-pending"),
         ("process haproxy (child): SIGSTOP on all hosts", "reported [duty-leader-unhealthy"),
         ("file www/index.html: Delete on all hosts", "only the backstop [site-down"),
     ];

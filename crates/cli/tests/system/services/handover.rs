@@ -142,7 +142,7 @@ impl Site {
         printed.stdout + &printed.stderr
     }
 
-    fn until_status_says(&self, words: &str) {
+    fn until_status_has(&self, words: &str) {
         let says = || self.net.client(&self.agent, &["status"]).stdout.contains(words);
         self.until(&format!("status says '{words}'"), says);
     }
@@ -223,7 +223,7 @@ fn leftover_haproxy_confirms_no_drain() {
         let Some(site) = Site::new("leftover", proxy) else { return };
         site.shell("haproxy -D -f $PWD/lb.cfg");
         site.exits(1, &format!("{DRAIN} -timeout=5s"));
-        site.until_status_says("two");
+        site.until_status_has("two");
     }
 }
 
@@ -237,7 +237,7 @@ fn stopped_program_gets_its_file_delays_no_drain_and_is_reported() {
         site.until("its port is closed", || site.get().stderr.contains("refused"));
     }
     for site in &sites {
-        site.until_status_says("is not running");
+        site.until_status_has("is not running");
     }
     assert!(start.elapsed() < Duration::from_secs(30), "it took {:?}", start.elapsed());
 

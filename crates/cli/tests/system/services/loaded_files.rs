@@ -1,4 +1,4 @@
-//! HAProxy and nginx run the shipped examples, and get only a signal as their reload, as from systemd.
+//! HAProxy and nginx run the shipped examples with `loaded`, and get only a signal as their reload, as from systemd.
 //!
 //! They reject files that have passed their check, and are stopped, frozen or slow. Each test has one agent with one backend.
 
@@ -26,6 +26,8 @@ struct Proxy {
     signal: &'static str,
     /// Where the agent sends the operator for the reason of a rejection.
     log: &'static str,
+    /// Where the template answers with its revision.
+    port: u16,
 }
 
 const HAPROXY: Proxy = Proxy {
@@ -36,6 +38,7 @@ const HAPROXY: Proxy = Proxy {
     start: "setpriv --bounding-set=-sys_resource prlimit --nofile=4096 haproxy -W -db -p DIR/pid -f DIR/lb.cfg",
     signal: "USR2",
     log: "journalctl -u haproxy",
+    port: 7390,
 };
 
 const NGINX: Proxy = Proxy {
@@ -45,6 +48,7 @@ const NGINX: Proxy = Proxy {
     start: "nginx -e stderr -c DIR/lb.cfg",
     signal: "HUP",
     log: "error log",
+    port: 7391,
 };
 
 struct Site {
@@ -115,6 +119,12 @@ impl Site {
         self.get("index.html").stdout == PAGE
     }
 
+    /// A restored file has a revision of its own.
+    fn file_without_revision(&self) -> Vec<String> {
+        let file = self.dir.read("lb.cfg");
+        file.split_whitespace().filter(|word| !word.contains("villein-")).map(str::to_owned).collect()
+    }
+
     /// Returns all output of a command that must exit with this status.
     #[track_caller]
     fn exits(&self, status: i32, args: &str) -> String {
@@ -161,6 +171,7 @@ fn write_config(proxy: &Proxy, dir: &TempDir) {
     );
     let entry = &mut config["files"][0];
     entry["path"] = json!(dir.path("lb.cfg"));
+    entry["loaded"] = json!(format!("http://127.0.0.1:{}/", proxy.port));
     entry["template"] = json!(dir.path("lb.j2"));
     entry["reload"] = json!(dir.script(&proxy.entry.replace(".json", "-reload"), &reload));
     config["services"] = json!([{"name": "web", "port": 8080, "check": "none"}]);
@@ -174,14 +185,17 @@ fn write_config(proxy: &Proxy, dir: &TempDir) {
 /// The shipped template, and these lines after it.
 fn write_template(proxy: &Proxy, dir: &TempDir, lines: &str) {
     let text = proxy.around.join(&(packaged(&format!("examples/services/{}", proxy.template)) + lines));
-    let text = text.replace("daemon on", "daemon off").replace("nginx.pid", "pid");
+    let text = text
+        .replace("daemon on", "daemon off")
+        .replace("nginx.pid", "pid")
+        .replace("/var/lib/haproxy", "DIR");
     fs::write(dir.path("lb.j2"), text.replace("DIR", &dir.root().display().to_string()))
         .expect("the directory is writable");
 }
 
 fn assert_rejection_is_undone(test: &str, proxy: &'static Proxy, lines: &str) {
     let Some(mut site) = Site::new(test, proxy) else { return };
-    let before = site.dir.read("lb.cfg");
+    let before = site.file_without_revision();
 
     write_template(proxy, &site.dir, lines);
     let printed = site.exits(1, "reload");
@@ -193,7 +207,7 @@ fn assert_rejection_is_undone(test: &str, proxy: &'static Proxy, lines: &str) {
     assert!(site.exits(1, "status -format=json").contains("file-failing"));
 
     // The agent retries the new file now and then, but must never leave it behind.
-    site.until("the old file is restored", || site.dir.read("lb.cfg") == before);
+    site.until("the old file is restored", || site.file_without_revision() == before);
     site.exits(1, "drain -force -service=web -timeout=2s");
 
     write_template(proxy, &site.dir, "");
@@ -294,11 +308,10 @@ fn frozen_nginx_confirms_no_drain() {
     assert_frozen_program_confirms_no_drain(&NGINX);
 }
 
-/// The second delay is longer than the agent's first wait.
-fn assert_drain_waits_for_slow_program(proxy: &'static Proxy, port: u16) {
+fn assert_drain_waits_for_slow_program(proxy: &'static Proxy) {
     let Some(site) = Site::new("slow", proxy) else { return };
     let revision = || {
-        let url = format!("http://127.0.0.1:{port}/");
+        let url = format!("http://127.0.0.1:{}/", proxy.port);
         run(site.net.command("busybox").args(["wget", "-q", "-O", "-", &url])).stdout
     };
 
@@ -316,10 +329,10 @@ fn assert_drain_waits_for_slow_program(proxy: &'static Proxy, port: u16) {
 
 #[test]
 fn drain_waits_for_a_slow_haproxy() {
-    assert_drain_waits_for_slow_program(&HAPROXY, 7390);
+    assert_drain_waits_for_slow_program(&HAPROXY);
 }
 
 #[test]
 fn drain_waits_for_a_slow_nginx() {
-    assert_drain_waits_for_slow_program(&NGINX, 7391);
+    assert_drain_waits_for_slow_program(&NGINX);
 }

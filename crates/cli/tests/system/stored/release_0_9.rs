@@ -38,8 +38,11 @@ fn rejected_template_is_remembered_after_another_one_is_loaded() {
 
     let voters = site.start_voters(Program::Villein.path());
     site.wait_for_file("rel2/lb.running", "limit 500\n");
-    let rewritten = first("the new template is accepted", verdicts, |file| *file != stored);
-    assert!(rewritten.ends_with(REJECTED_TEMPLATE), "{rewritten:?}");
+    let rewritten = first("the new template is accepted", verdicts, |file| !file.starts_with(&stored));
+    assert!(
+        rewritten.windows(REJECTED_TEMPLATE.len()).any(|part| part == REJECTED_TEMPLATE),
+        "{rewritten:?}"
+    );
     stop(voters);
 }
 

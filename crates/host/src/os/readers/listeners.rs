@@ -177,7 +177,7 @@ impl Table {
         Ok(listening)
     }
 
-    /// The inode in a row, if its socket listens. See proc_net(5).
+    /// The inode in a row, if its socket listens. See `proc_net(5)`.
     fn listener_in(self, row: &str) -> Option<u64> {
         let field = |index| row.split_ascii_whitespace().nth(index);
         let inode = match self {

@@ -127,7 +127,9 @@ impl Root {
         let mut paths = vec![PathBuf::new()];
         for component in pattern.components() {
             let Some(pattern) = pattern_in(&component.as_os_str().to_string_lossy()) else {
-                paths.iter_mut().for_each(|path| path.push(component));
+                for path in &mut paths {
+                    path.push(component);
+                }
                 continue;
             };
             let mut matches = Vec::new();

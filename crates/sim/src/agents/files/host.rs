@@ -323,7 +323,6 @@ impl FilesWorld {
             Action::Print(bytes) | Action::PrintError(bytes) => return self.note_log(bytes),
             // A command ends by itself at once, and the host has no service manager and no other users.
             Action::Kill { .. } | Action::Notify(_) | Action::CheckWritable(_) => return,
-            Action::FindPublic(_) => Input::Public(Vec::new()),
             Action::FindExposed(_) => Input::Inspected(Box::default()),
             Action::Observe { id, paths, .. } => Input::Observed { id, observation: self.look(paths).into() },
             Action::Resolve { id, host, port, .. } => {

@@ -113,6 +113,8 @@ pub struct Host<L> {
     pub files: BTreeMap<String, Text>,
     /// Those of them on which a process has a lock.
     pub locked: BTreeSet<String>,
+    /// The files that every user can read.
+    pub public: BTreeSet<String>,
     unsynced: BTreeMap<String, storage::Unsynced>,
     pub(super) id: HostId,
     /// Whether it is on. If so, it refuses packets while no agent runs.
@@ -260,6 +262,7 @@ impl<E: Environment> World<E> {
             events: Vec::new(),
             files: BTreeMap::new(),
             locked: BTreeSet::new(),
+            public: BTreeSet::new(),
             unsynced: BTreeMap::new(),
             id,
             has_power: true,
@@ -516,7 +519,6 @@ impl<E: Environment> World<E> {
                     Preflight { files: request.given.clone().unwrap_or_default(), ..Preflight::default() };
                 self.post(host, Duration::ZERO, Input::Preflighted(Ok(preflight).into()));
             }
-            Action::FindPublic(_) => self.post(host, Duration::ZERO, Input::Public(Vec::new())),
             Action::Review(_) => self.post(host, Duration::ZERO, Input::Reviewed(Box::default())),
             // No container mounts a file.
             Action::Observe { id, .. } => {

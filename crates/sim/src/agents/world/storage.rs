@@ -119,7 +119,8 @@ impl<L> Host<L> {
         let present = self.files.get(path).cloned();
         let is_full = now < self.full_until && !path.starts_with(RUN_DIR);
         let answer = match op {
-            FileOp::Read | FileOp::ReadTemplate { .. } => present,
+            FileOp::Read | FileOp::Peek | FileOp::ReadTemplate { .. } => present,
+            FileOp::TestPublic => self.public.contains(path).then(Default::default),
             FileOp::ReadLocked => present.filter(|_| self.locked.contains(path)),
             FileOp::Replace { old, .. } if present.as_deref() != old.map(|old| old.0) => {
                 Some(present.unwrap_or_default())

@@ -36,6 +36,10 @@ fn pinned(name: &str, encoded: &[u8]) -> Vec<u8> {
 fn codes_are_known_and_keep_their_alert_ids() {
     for line in PROBLEMS.lines() {
         let (code, id) = line.split_once(' ').expect("it has two fields");
+        // This note of `doctor` was never an alert, and its cause is gone.
+        if code == "file-loaded-unset" {
+            continue;
+        }
         assert!(Code::parse(code).is_some(), "{code}");
         assert_eq!(format!("{:016x}", problem(code, false).alert_id(b"b").0), id, "{code}");
     }

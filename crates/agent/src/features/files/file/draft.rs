@@ -16,7 +16,6 @@ use crate::features::files::report::HoldReason;
 use crate::io::render::RenderOutput;
 use crate::render::Form;
 use crate::render::revision::Revision;
-use crate::render::template::Template;
 
 /// Why there is no draft.
 #[derive(Debug)]
@@ -34,15 +33,10 @@ impl GeneratedFile {
         copy.basis = basis;
         copy.distances = self.distances.clone();
         copy.template.clone_from(&self.template);
-        copy.program.installed.clone_from(&self.program.installed);
         if let Some(template) = self.template.as_ref().filter(|template| template.reads_values()) {
             copy.lookups = Some(Lookups::new(template));
         }
         copy
-    }
-
-    pub(in crate::features::files) fn template_in_use(&self) -> Option<&Template> {
-        self.template.as_ref()
     }
 
     /// Whether both have equal entries and templates.
@@ -75,7 +69,7 @@ impl GeneratedFile {
         Rendering::Pending(self.start_render(Purpose::Draft, form, now, cx))
     }
 
-    /// Takes the output of the render that it [awaits](GeneratedFile::awaits). The draft has the revision of `now`, if there is one.
+    /// Takes the output of the render that it has started. The draft has the revision of `now`, if there is one.
     pub(in crate::features::files) fn on_drafted(
         &mut self,
         output: RenderOutput,
@@ -89,7 +83,7 @@ impl GeneratedFile {
         let Product::Draft(mut draft) = outcome.product.map_err(|why| self.no_draft(why))? else {
             unreachable!("a file that is written is not asked for a draft")
         };
-        if let Some(present) = self.present_revision(now) {
+        if let Some(present) = self.rule.loaded.as_ref().and(now).and_then(Revision::first_in) {
             Revision::PLACEHOLDER.replace(&mut draft.bytes, present);
         }
         Ok(draft)

@@ -10,7 +10,6 @@ use crate::cx::ids::FileOwner;
 use crate::features::files::job::{Carried, Job, Kept, Made, Product, Purpose, Snapshot};
 use crate::features::files::lookups::{Lack, Lookups};
 use crate::features::files::report::HoldReason;
-use crate::features::files::round::fingerprint;
 use crate::features::files::schedule::Urgency;
 use crate::features::files::shortage;
 use crate::io::render::{RenderId, RenderOutput};
@@ -53,12 +52,7 @@ impl GeneratedFile {
             (Source::Key(key), _) => {
                 let value = self.copy(&key.clone(), cx);
                 if let Ok(value) = &value {
-                    self.note_made(
-                        value,
-                        None,
-                        None,
-                        self.lookups.as_ref().map_or(0, Lookups::hash_of_values),
-                    );
+                    self.note_made(value, None, self.lookups.as_ref().map_or(0, Lookups::hash_of_values));
                 }
                 return Rendering::Done(value);
             }
@@ -68,12 +62,7 @@ impl GeneratedFile {
         Rendering::Pending(self.start_render(purpose, form, now, cx))
     }
 
-    /// Whether it waits for this render. A file that a reload has put in the place of another one does not.
-    pub(in crate::features::files) fn awaits(&self, render: RenderId) -> bool {
-        self.pending.as_ref().is_some_and(|pending| pending.id == render)
-    }
-
-    /// Takes the output of the render that it [awaits](GeneratedFile::awaits), and logs which members the contents cannot hold.
+    /// Takes the output of the render that it has started, and logs which members the contents cannot hold.
     /// The caller then asks for [`take_late_news`](GeneratedFile::take_late_news).
     pub(in crate::features::files) fn on_made(
         &mut self,
@@ -152,7 +141,7 @@ impl GeneratedFile {
     /// Decides whether rendered contents may replace the file, and remembers what they list.
     fn accept(
         &mut self,
-        mut made: Made,
+        made: Made,
         job: &Job,
         now: Option<&[u8]>,
         cx: &mut Cx<'_>,
@@ -174,7 +163,6 @@ impl GeneratedFile {
             self.report.lacking = shortage::lacking(&self.rule, cx);
             return Err(self.too_few().to_string());
         }
-        let revision = made.has_revision.then(|| self.revise(&mut made.bytes, now));
 
         // Only such a file is ever rendered from the stored state.
         let may_list_instances = template.is_some() || self.rule.choice.service().is_some();
@@ -184,12 +172,11 @@ impl GeneratedFile {
             return Err(reason.to_string());
         }
 
-        self.made = Some(fingerprint(&made.bytes));
-        self.note_made(&made.bytes, revision, template, made.provenance.values);
+        self.note_made(&made.bytes, template, made.provenance.values);
         self.service_lookups = made.service_lookups;
         self.backends.on_made(made.backends);
         if let Some(hosts) = made.hosts {
-            self.loaded.on_made(hosts, revision);
+            self.loaded.on_made(hosts);
         }
         Ok(made.bytes)
     }

@@ -23,8 +23,6 @@ const UNUSED_REVISION: &str =
 #[derive(Clone, Debug)]
 pub(in crate::features::files) struct Made {
     pub(in crate::features::files) bytes: Vec<u8>,
-    /// Whether they have [`Revision::PLACEHOLDER`] in the place of their revision.
-    pub(in crate::features::files) has_revision: bool,
     pub(in crate::features::files) members: usize,
     /// The number of entries that they cannot hold.
     pub(in crate::features::files) left_out: usize,
@@ -83,15 +81,13 @@ impl Job {
         logged: &BTreeSet<String>,
     ) -> Made {
         // No reload could ever be confirmed, and failing them all would freeze the load balancer.
-        let has_revision = self.rule.loaded.is_some() && Revision::PLACEHOLDER.is_in(&contents.bytes);
-        if self.rule.loaded.is_some() && !has_revision {
+        if self.rule.loaded.is_some() && !Revision::PLACEHOLDER.is_in(&contents.bytes) {
             contents.remarks.push(UNUSED_REVISION.to_owned());
         }
 
         let view = &self.snapshot.view;
         let invalid_keys = given.extras.invalid_keys();
         let mut made = Made {
-            has_revision,
             members: contents.members,
             left_out: contents.left_out.len(),
             warnings: Warnings::new(&self.rule.shown_path(), &contents, &invalid_keys, logged),
@@ -108,10 +104,7 @@ impl Job {
         if self.snapshot.knows_services {
             made.service_lookups = Some(ServiceLookups::new(template, named_services, names, &view.services));
         }
-        if self.rule.probes_backends() {
-            made.backends =
-                Some(backends::listed(&self.rule, (given.hosts(), names), &made.bytes, &view.services));
-        }
+        made.backends = backends::to_probe(&self.rule, (given.hosts(), names), &made.bytes, &view.services);
 
         // A template is given the selected hosts even if it reads none, and no drain must wait for it then.
         let mut hosts = BTreeSet::new();

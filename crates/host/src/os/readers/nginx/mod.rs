@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn titles_say_the_role() {
+    fn titles_show_the_role() {
         for (text, expected) in [
             ("nginx: master process nginx -c a", Some(Title::Master(b" nginx -c a"))),
             ("nginx: worker process", Some(Title::Worker { accepts: true })),

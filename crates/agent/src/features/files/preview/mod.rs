@@ -1,0 +1,241 @@
+//! What a generation would do to the generated files. Each file gets an [update](super::update) that stops after `check`.
+//!
+//! A check may need a file that does not exist yet, such as a certificate. So if one fails, the missing files are created, and the
+//! check runs again.
+//!
+//! Invariants: a preview changes no file that exists, and runs no `reload`. It ends only when its commands have ended, and its
+//! drafts and the files that it has created are removed, even if it is cancelled.
+
+mod effect;
+mod file;
+
+pub(crate) use self::effect::{Fate, FileEffect};
+
+use self::file::FilePreview;
+use super::Report;
+use super::basis::{Basis, Proposal};
+use super::group::Arrival;
+use super::loaded::mentions;
+use super::operations::start_operation;
+use super::update::Target;
+use crate::config::generation::Entry;
+use crate::cx::Cx;
+use crate::cx::ids::FileOwner;
+use crate::io::{Contents, FileId, FileOp};
+use crate::limits::PREVIEW_WAIT;
+use crate::model::encryption::EncryptedPrefixes;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use villein_core::catalog::List;
+use villein_core::member::Member;
+use villein_core::store::kv::{Outcome, Scope};
+use villein_core::time::Instant;
+
+/// The previews of some entries, one at a time.
+#[derive(Debug)]
+pub(crate) struct Previews {
+    entries: Vec<Entry>,
+    cluster: Cluster,
+    may_create: bool,
+    /// By the places of their entries.
+    effects: BTreeMap<usize, FileEffect>,
+    waiting: VecDeque<usize>,
+    /// The missing files that it has tried to create, and those of them that it has to remove.
+    tried: BTreeSet<usize>,
+    created: Vec<usize>,
+    stage: Stage,
+}
+
+/// The state from which previews are made.
+#[derive(Debug)]
+pub(crate) struct Cluster {
+    /// `None` for the cluster as it is.
+    pub(crate) proposal: Option<Arc<Proposal>>,
+    pub(crate) prefixes: Arc<EncryptedPrefixes>,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// The next step can begin.
+    Between,
+    Previewing(usize, Box<FilePreview>),
+    Creating {
+        id: FileId,
+        until: Instant,
+    },
+    Removing {
+        id: FileId,
+        until: Instant,
+    },
+    Done,
+}
+
+impl Report<'_> {
+    /// The state of the cluster if this host becomes `own` with this list.
+    pub(crate) fn proposal(self, own: Member, list: List, cx: &mut Cx<'_>) -> Arc<Proposal> {
+        Arc::new(Proposal::new(own, list, &self.0.basis, cx))
+    }
+}
+
+impl Previews {
+    /// Without `may_create`, a check that needs a missing file counts as not run.
+    pub(crate) fn new(entries: Vec<Entry>, cluster: Cluster, may_create: bool) -> Previews {
+        Previews {
+            waiting: (0..entries.len()).collect(),
+            entries,
+            cluster,
+            may_create,
+            effects: BTreeMap::new(),
+            tried: BTreeSet::new(),
+            created: Vec::new(),
+            stage: Stage::Between,
+        }
+    }
+
+    /// Takes the result of something that it may have started.
+    pub(crate) fn on_arrival(&mut self, arrival: Arrival<'_>, cx: &mut Cx<'_>) {
+        match (&mut self.stage, arrival) {
+            (Stage::Previewing(_, file), arrival) => file.on_arrival(arrival, cx),
+            (Stage::Creating { id: awaited, .. }, Arrival::File(id, result)) if id == *awaited => {
+                // Somebody else has created it first, or nobody can.
+                if result != Ok(None) {
+                    self.created.pop();
+                }
+                self.stage = Stage::Between;
+            }
+            (Stage::Removing { id: awaited, .. }, Arrival::File(id, _)) if id == *awaited => {
+                self.stage = Stage::Between;
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes the store's answer.
+    pub(crate) fn on_value(&mut self, scope: &Scope, outcome: Outcome, cx: &mut Cx<'_>) {
+        if let Stage::Previewing(_, file) = &mut self.stage {
+            file.on_value(scope, outcome, cx);
+        }
+    }
+
+    /// Ends its command, and previews nothing further. The effects are incomplete then.
+    pub(crate) fn cancel(&mut self, now: Instant) {
+        self.waiting.clear();
+        self.may_create = false;
+        if let Stage::Previewing(_, file) = &mut self.stage {
+            file.cancel(now);
+        }
+    }
+
+    /// Returns whether it has ended.
+    pub(crate) fn advance(&mut self, files: Report<'_>, cx: &mut Cx<'_>) -> bool {
+        if let Stage::Previewing(_, file) = &mut self.stage {
+            file.on_arrival(Arrival::Tick, cx);
+        }
+
+        self.stage = match std::mem::replace(&mut self.stage, Stage::Between) {
+            Stage::Previewing(at, file) if file.is_done() => {
+                self.effects.insert(at, file.into_effect());
+                self.next_stage(files, cx)
+            }
+            // Operations on files are performed in order, so a file that is created late is still removed.
+            Stage::Creating { until, .. } | Stage::Removing { until, .. } if until <= cx.clock.now => {
+                self.next_stage(files, cx)
+            }
+            Stage::Between => self.next_stage(files, cx),
+            stage => stage,
+        };
+        matches!(self.stage, Stage::Done)
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        match &self.stage {
+            Stage::Between => Some(Instant::ORIGIN),
+            Stage::Previewing(_, file) => file.deadline(),
+            Stage::Creating { until, .. } | Stage::Removing { until, .. } => Some(*until),
+            Stage::Done => None,
+        }
+    }
+
+    /// What it waits for, as a phrase for people.
+    pub(crate) fn awaits(&self) -> String {
+        match &self.stage {
+            Stage::Previewing(_, file) => file.awaits(),
+            _ => "the disk with the generated files".to_owned(),
+        }
+    }
+
+    /// One for each entry, in their order, unless it was cancelled.
+    pub(crate) fn take_effects(&mut self) -> Vec<FileEffect> {
+        std::mem::take(&mut self.effects).into_values().collect()
+    }
+
+    fn next_stage(&mut self, files: Report<'_>, cx: &mut Cx<'_>) -> Stage {
+        let until = cx.clock.now + PREVIEW_WAIT;
+        if self.may_create
+            && self.effects.len() == self.entries.len()
+            && self.effects.values().any(FileEffect::fails_check)
+            && let Some(id) = self.create_next(cx)
+        {
+            let failed = self.effects.iter().filter(|(_, effect)| effect.fails_check());
+            self.waiting = failed.map(|(at, _)| *at).collect();
+            return Stage::Creating { id, until };
+        }
+
+        if let Some(at) = self.waiting.pop_front() {
+            let basis = self.cluster.proposal.clone().map_or(Basis::Present, Basis::Proposed);
+            let file = FilePreview::begin(files.0, &self.entries[at], basis, &self.cluster.prefixes, cx);
+            return Stage::Previewing(at, file.into());
+        }
+        if let Some(at) = self.created.pop() {
+            let path = self.entries[at].rule.plan.path.clone();
+            return Stage::Removing {
+                id: start_operation(FileOwner::Reload, path, FileOp::Remove, None, cx),
+                until,
+            };
+        }
+
+        if !self.may_create {
+            self.excuse_checks();
+        }
+        Stage::Done
+    }
+
+    /// Creates a missing file that has passed its own check.
+    fn create_next(&mut self, cx: &mut Cx<'_>) -> Option<FileId> {
+        let mut untried = self.effects.iter().filter(|(at, _)| !self.tried.contains(at));
+        let (at, effect, contents) =
+            untried.find_map(|(at, effect)| Some((*at, effect, effect.creates()?)))?;
+        self.tried.insert(at);
+        self.created.push(at);
+
+        let rule = &self.entries[at].rule;
+        let op = FileOp::Replace { old: None, new: Contents(contents), mode: effect.mode };
+        Some(start_operation(FileOwner::Reload, rule.plan.path.clone(), op, Some(&Target::of(rule)), cx))
+    }
+
+    /// A dry run cannot tell whether a check fails for want of a missing file. It assumes so if the contents or the command name
+    /// that file or its directory. The reload itself runs the check.
+    fn excuse_checks(&mut self) {
+        let missing = self.effects.iter().filter(|(_, effect)| effect.creates().is_some());
+        let missing: Vec<_> = missing.map(|(at, _)| &self.entries[*at].rule).collect();
+
+        for (at, effect) in self.effects.iter_mut().filter(|(_, effect)| effect.fails_check()) {
+            let Fate::Contents(contents) = &effect.fate else { continue };
+            let check = self.entries[*at].rule.plan.check.as_deref().unwrap_or_default();
+            let needed = missing.iter().find(|rule| {
+                let path = &rule.plan.path;
+                let directory = path.parent().filter(|directory| directory.parent().is_some());
+                let names = [path.file_name(), directory.map(std::path::Path::as_os_str)];
+                let mut names = names.into_iter().flatten().map(std::ffi::OsStr::as_encoded_bytes);
+                names.any(|name| mentions(contents, name) || mentions(check, name))
+            });
+
+            if let Some(needed) = needed.map(|rule| rule.shown_path()) {
+                effect.check = None;
+                effect
+                    .warnings
+                    .push(format!("its check could not be run, because {needed} does not exist yet"));
+            }
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! What updates remember about the program that reads a group of files.
+
+use super::evidence::{Abstention, Doubt, Evidence};
+use crate::config::entry::file::RevisionSource;
+use crate::io::processes::{Gap, Observation, ProcessId};
+use crate::limits::{LOAD_WAIT, LOADED_WAIT, REVISIONS_KNOWN};
+use crate::render::revision::Revision;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use villein_core::rng::Rng;
+use villein_core::time::{Duration, Instant};
+
+/// The memory of one program.
+#[derive(Debug, Default)]
+pub struct Program {
+    /// Whether a site check or a duty's check passes at this host. Then a refused `loaded` does not prove a stop.
+    pub(crate) is_serving: bool,
+    /// The view in which an earlier agent has seen its processes.
+    pub(crate) seen_earlier: Option<ProcessView>,
+    /// Set once this agent has seen them.
+    pub(crate) sighting: Option<Sighting>,
+    pub(crate) abstention: Option<Abstention>,
+    /// Whether it was reloaded because it ran another revision, and has not run its files since.
+    pub(crate) is_repaired: bool,
+    /// The last evidence, and since when it has been a mismatch, gone, or neither.
+    evidence: Option<(Instant, Evidence)>,
+
+    /// The sources that have answered since the last examination began.
+    pub(super) answering: Vec<RevisionSource>,
+    /// The workers that kept accepting while another process loaded the files.
+    pub(super) leftovers: Vec<ProcessId>,
+    /// When it last confirmed a revision.
+    pub(super) confirmed_at: Option<Instant>,
+    revisions: Revisions,
+    /// The latest revisions, the oldest first.
+    issued: VecDeque<Issued>,
+    slowest_load: Duration,
+}
+
+/// What its processes have shown when they were last seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Sighting {
+    pub(crate) shares_network: bool,
+    pub(crate) view: ProcessView,
+}
+
+/// How many of the host's processes an agent sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ProcessView {
+    All,
+    /// Those of its container, or of its user.
+    Own,
+}
+
+/// Whether a program has a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Presence {
+    Running,
+    Gone,
+    /// The agent cannot tell, as for any program but HAProxy and nginx.
+    Hidden,
+}
+
+#[derive(Debug)]
+struct Issued {
+    revision: Revision,
+    /// When its reload has ended; `None` before that, and once the program has shown it.
+    awaited_since: Option<Instant>,
+}
+
+/// A source of random revisions.
+#[derive(Debug, Default)]
+pub(crate) struct Revisions([u8; 32]);
+
+impl Program {
+    pub(crate) fn new(revisions: Revisions) -> Program {
+        Program { revisions, ..Program::default() }
+    }
+
+    pub(crate) fn evidence(&self) -> Option<&(Instant, Evidence)> {
+        self.evidence.as_ref()
+    }
+
+    /// The last evidence, if the program may be running something else than its files.
+    pub(crate) fn mismatch(&self) -> Option<&Evidence> {
+        self.evidence.as_ref().map(|(_, evidence)| evidence).filter(|evidence| evidence.is_mismatch())
+    }
+
+    /// Forgets the evidence, because no entry has a `reload` or `loaded` any more.
+    pub(crate) fn forget_evidence(&mut self) {
+        self.evidence = None;
+    }
+
+    pub(super) fn record(&mut self, evidence: Evidence, now: Instant) {
+        self.is_repaired &= evidence.is_mismatch();
+        if evidence != Evidence::Unknown(Doubt::Twice) {
+            self.leftovers.clear();
+        }
+
+        let kind = |evidence: &Evidence| (evidence.is_mismatch(), evidence.is_gone());
+        let since = match &self.evidence {
+            Some((since, last)) if kind(last) == kind(&evidence) => *since,
+            _ => now,
+        };
+        self.evidence = Some((since, evidence));
+    }
+
+    /// Judges an observation. A missing process means a stop only for a program that the agent has been able to see.
+    pub(super) fn presence(&mut self, observation: &Observation) -> Presence {
+        if !observation.readers.is_empty() {
+            let shares_network = observation.readers.iter().all(|reader| reader.shares_network);
+            let view = if observation.gap.is_some() { ProcessView::Own } else { ProcessView::All };
+            self.sighting = Some(Sighting { shares_network, view });
+            self.abstention.take_if(|abstention| *abstention != Abstention::NoReaction);
+            return Presence::Running;
+        }
+
+        let would_be_seen = match observation.gap {
+            None => self.sighting.is_some() || self.seen_earlier.is_some(),
+            // An earlier agent that saw all processes had more privileges than this one.
+            Some(Gap::HiddenProcesses) => {
+                self.sighting.is_some() || self.seen_earlier == Some(ProcessView::Own)
+            }
+            Some(Gap::NoPermission | Gap::Unanswered) => false,
+        };
+        if would_be_seen {
+            return Presence::Gone;
+        }
+        self.abstention = Some(observation.gap.map_or(Abstention::NoReader, Abstention::Gap));
+        Presence::Hidden
+    }
+
+    /// The revision in a file's contents. A member's tag may resemble one, so those that this agent has issued come first.
+    pub(super) fn revision_in(&self, contents: &[u8]) -> Option<Revision> {
+        let mut known = self.issued.iter().rev().map(|issued| issued.revision);
+        known.find(|revision| revision.is_in(contents)).or_else(|| Revision::first_in(contents))
+    }
+
+    pub(super) fn issue_revision(&mut self) -> Revision {
+        if self.issued.len() == REVISIONS_KNOWN {
+            self.issued.pop_front();
+        }
+        let revision = Revision(self.revisions.advance().u64());
+        self.issued.push_back(Issued { revision, awaited_since: None });
+        revision
+    }
+
+    /// Starts the clock of the revisions that a reload has asked for.
+    pub(super) fn on_reloaded(&mut self, revisions: &[Revision], now: Instant) {
+        for issued in self.issued.iter_mut().filter(|issued| revisions.contains(&issued.revision)) {
+            issued.awaited_since = Some(now);
+        }
+    }
+
+    /// Learns how long a load has taken, also one that was given up. Returns whether this is the first sight of the revision.
+    pub(super) fn on_shown(&mut self, revision: Revision, now: Instant) -> bool {
+        let issued = self.issued.iter_mut().find(|issued| issued.revision == revision);
+        let Some(since) = issued.and_then(|issued| issued.awaited_since.take()) else { return false };
+
+        // A revision that comes even later was loaded by a restart.
+        if now.since(since) < LOAD_WAIT {
+            self.slowest_load = self.slowest_load.max(now.since(since));
+        }
+        true
+    }
+
+    /// The wait for a revision where only `loaded` can tell.
+    pub(super) fn patience(&self) -> Duration {
+        (self.slowest_load * 2).clamp(LOADED_WAIT, LOAD_WAIT)
+    }
+}
+
+impl Revisions {
+    pub(crate) fn new(seed: [u8; 32]) -> Revisions {
+        Revisions(seed)
+    }
+
+    /// An independent source.
+    pub(crate) fn fork(&mut self) -> Revisions {
+        Revisions(self.advance().seed())
+    }
+
+    /// A generator is too large to keep one for each of a thousand programs.
+    fn advance(&mut self) -> Rng {
+        let mut rng = Rng::new(self.0);
+        self.0 = rng.seed();
+        rng
+    }
+}
