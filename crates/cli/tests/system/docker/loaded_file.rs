@@ -67,7 +67,10 @@ fn container_gets_its_first_file_and_its_rejection_is_undone() {
     wait_until("nginx starts", runs_its_file, log);
     succeeds(&host, "reload");
 
-    let before = file();
+    // A restored file has a revision of its own.
+    let without_revision =
+        || -> String { file().lines().filter(|line| !line.contains("villein-")).collect() };
+    let before = without_revision();
     fs::write(host.dir.path("lb.j2"), template("server { listen 192.0.2.100:8081; }\n")).expect("it is ours");
     // Without -force, the template would be taken back, and drains would work again.
     let printed = villein(&host, "reload -force");
@@ -76,7 +79,7 @@ fn container_gets_its_first_file_and_its_rejection_is_undone() {
     let is_visible = fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|title| title.starts_with(b"nginx"));
     let reason = if is_visible { "has rejected the file" } else { "answers with another revision" };
     assert!(printed.status == Some(1) && format!("{printed:?}").contains(reason), "{printed:?}");
-    wait_until("the old file is restored", || file() == before, log);
+    wait_until("the old file is restored", || without_revision() == before, log);
     assert_eq!(villein(&host, "drain -force -service=web -timeout=2s").status, Some(1));
 
     fs::write(host.dir.path("lb.j2"), template("")).expect("it is ours");
