@@ -112,6 +112,19 @@ fn agent_that_has_lost_the_sight_of_processes_reports_no_stop() {
 }
 
 #[test]
+fn worker_that_the_agent_may_not_inspect_delays_no_drain() {
+    let mut site = site();
+    site.proxy().load_time = seconds(3);
+    site.begin_drain(false);
+    site.pass(1);
+    site.proxy().gap = Some(Gap::NoPermission);
+    site.proxy().is_visible = false;
+    site.pass(5);
+    assert_eq!((site.blockers(), site.codes()), (String::new(), String::new()));
+    assert!(site.runs_file() && !site.file().contains("server"));
+}
+
+#[test]
 fn first_update_after_a_restart_shows_what_it_waits_for() {
     let mut site = site();
     site.proxy().load_time = seconds(50);

@@ -14,6 +14,9 @@ done
 [ ! -e /before-boot ] || sh -e /before-boot
 exec /usr/lib/systemd/systemd --unit=\"$0\"";
 
+/// Flag for a host whose root may inspect the processes of other users, as outside a container.
+pub(crate) const SEES_PROCESSES: &str = "--cap-add=SYS_PTRACE";
+
 /// Flag and file for a host that installs real packages: its `/usr` is writable, and it lacks the unit that others get.
 pub(crate) const OWN_USR: &str = "--volume=/overlay";
 pub(crate) const BEFORE_BOOT: (&str, &str) = (

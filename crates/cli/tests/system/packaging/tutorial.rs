@@ -1,7 +1,7 @@
 //! The tutorial, with its own commands and the shipped files, and the outcomes that it promises.
 
 use super::tutorial_reader::{HOSTS, Reader, TUTORIAL, UNPACK_VILLEIN, steps};
-use crate::harness::booted::{can_boot, packaged};
+use crate::harness::booted::{SEES_PROCESSES, can_boot, packaged};
 use crate::harness::clients::{self, Page, assert_nothing_is_lost};
 use crate::harness::has_programs;
 use crate::harness::site::{Site, files};
@@ -282,7 +282,8 @@ fn tutorial_builds_a_site_that_survives_failures() {
     }
     let package = format!("--volume={}/../dist:/package:ro", env!("CARGO_MANIFEST_DIR"));
     let hosts = HOSTS.map(|name| (name, files(DEBIAN)));
-    let site = &Site::boot_bare("tutorial", &[&package, "--tmpfs=/overlay:exec"], hosts.into());
+    let site =
+        &Site::boot_bare("tutorial", &[&package, "--tmpfs=/overlay:exec", SEES_PROCESSES], hosts.into());
     let mut reader = Reader::new(site);
     build_site(site, &mut reader);
     pull_plug(site, &mut reader);

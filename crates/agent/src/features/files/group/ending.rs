@@ -70,12 +70,17 @@ impl Group {
         let mut history = verdicts.history(path);
         history.sighting = sighting.or(history.sighting);
         let holds_render = file.has_made(end.contents.as_deref());
-        if let Some(contents) = end.contents.as_deref().filter(|_| holds_render) {
-            let prefixes = &cx.settings.dynamic.encrypted_prefixes;
+        // After a switch of generations, the file no longer knows what the running update has rendered.
+        let is_own =
+            holds_render || record.is_superseded && (end.change == Ok(Change::Written) || end.has_kept_new);
+        if let Some(contents) = end.contents.as_deref().filter(|_| is_own) {
             history.written = Some(file.mark(contents));
+            file.disk.edited_since = None;
+        }
+        if holds_render && end.contents.is_some() {
+            let prefixes = &cx.settings.dynamic.encrypted_prefixes;
             history.has_secret =
                 file.lookups.as_ref().is_some_and(|lookups| secrets::has_secret(lookups, prefixes));
-            file.disk.edited_since = None;
         }
         verdicts.set_history(path, history);
         file.disk.is_confirmable = file.rule.loaded.is_some() || history.sighting.is_some();
@@ -99,7 +104,7 @@ impl Group {
         };
         if is_suspect {
             verdicts.suspect(path, origin);
-        } else if end.change.is_ok() && holds_render && !is_mismatch && file.rule.reload.is_some() {
+        } else if end.change.is_ok() && is_own && !is_mismatch && file.rule.reload.is_some() {
             verdicts.accept(path, origin);
         }
 

@@ -301,6 +301,11 @@ impl Evaluation {
                 program.abstention = Some(Abstention::NoReaction);
                 Verdict::Final(Evidence::Loaded)
             }
+            // Waiting would not help, so the command counts, as for any program that the agent cannot see.
+            Some(Progress::Denied) => {
+                program.abstention = Some(Abstention::Gap(Gap::NoPermission));
+                Verdict::Final(Evidence::Loaded)
+            }
             Some(Progress::Rejected) => Verdict::Final(Evidence::Rejected),
             Some(Progress::Gone) => Verdict::Final(gone(handover.was_running())),
             Some(Progress::Partly) => Verdict::Final(Evidence::Unknown(Doubt::Twice)),

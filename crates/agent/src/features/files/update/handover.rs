@@ -31,6 +31,8 @@ pub(super) struct Handover {
 pub(super) enum Progress {
     /// The last observation is incomplete.
     Unobserved,
+    /// The agent may not inspect a process, as when a new worker has changed its user.
+    Denied,
     Loading,
     /// The workers of nginx have changed in another way than by a reload.
     Unclear,
@@ -87,7 +89,9 @@ impl Handover {
             Progress::Unobserved | Progress::Loading => return None,
             Progress::Loaded | Progress::Rejected => Duration::from_millis(500),
             // A service manager may send its signal after the command has returned.
-            Progress::Unclear | Progress::Partly | Progress::Untouched => Duration::from_secs(2),
+            Progress::Denied | Progress::Unclear | Progress::Partly | Progress::Untouched => {
+                Duration::from_secs(2)
+            }
             // The reload may be a restart.
             Progress::Gone if self.was_running() => Duration::from_secs(5),
             Progress::Gone => Duration::ZERO,
@@ -96,8 +100,10 @@ impl Handover {
     }
 
     fn classify(&mut self, observation: &Observation) -> Progress {
-        if matches!(observation.gap, Some(Gap::NoPermission | Gap::Unanswered)) {
-            return Progress::Unobserved;
+        match observation.gap {
+            Some(Gap::Unanswered) => return Progress::Unobserved,
+            Some(Gap::NoPermission) => return Progress::Denied,
+            Some(Gap::HiddenProcesses) | None => {}
         }
 
         self.leftovers.clear();
@@ -242,6 +248,6 @@ mod tests {
         for seconds in [0, 60] {
             handover.observe(Instant::ORIGIN + Duration::from_secs(seconds), &blind);
         }
-        assert_eq!(handover.settled(), None);
+        assert_eq!(handover.settled(), Some(Progress::Denied));
     }
 }

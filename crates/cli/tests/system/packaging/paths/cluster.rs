@@ -2,6 +2,7 @@
 
 use super::guide::Guide;
 use crate::harness::available;
+use crate::harness::booted::SEES_PROCESSES;
 use crate::harness::shells::quoted;
 use crate::harness::site::{Site, files};
 use crate::packaging::console::Step;
@@ -33,8 +34,10 @@ impl Cluster {
             available("a directory with ufw and firewalld (VILLEIN_FIREWALLS)", firewalls.is_some());
         let package = format!("--volume={}/../dist:/package:ro", env!("CARGO_MANIFEST_DIR"));
         let volume = firewalls.map(|dir| format!("--volume={}:/firewalls:ro", dir.display()));
-        let flags: Vec<&str> =
-            [&*package, "--tmpfs=/overlay:exec"].into_iter().chain(volume.as_deref()).collect();
+        let flags: Vec<&str> = [&*package, "--tmpfs=/overlay:exec", SEES_PROCESSES]
+            .into_iter()
+            .chain(volume.as_deref())
+            .collect();
         let site = Site::boot_bare("paths", &flags, HOSTS.map(|name| (name, files(DEBIAN))).into());
         site.on_all(&HOSTS, &installation("./villein_*.deb"));
         let cluster = Cluster { site };
