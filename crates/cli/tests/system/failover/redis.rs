@@ -92,7 +92,8 @@ impl Site {
     }
 
     fn drain_and_return(&self, leader: &str, successor: &str) {
-        self.gateways.villein(leader, "drain");
+        // The leader refuses until it too has heard that its successor is healthy again.
+        self.wait_until("the leader is drained", || self.gateways.villein(leader, "drain").status == Some(0));
         self.gateways.wait_for_address(successor, V4);
         self.gateways.villein(leader, "undrain");
     }

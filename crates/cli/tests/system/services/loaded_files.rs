@@ -203,7 +203,12 @@ fn assert_rejection_is_undone(test: &str, proxy: &'static Proxy, lines: &str) {
     assert!(printed.contains("Taken back") && site.dir.read("lb.cfg").contains("server"), "{printed}");
     assert!(site.exits(1, "status -format=json").contains("change-pending"));
 
-    assert!(site.exits(1, "reload -force").contains("has rejected"));
+    // A master that has died of the first attempt cannot reject the second.
+    let printed = site.exits(1, "reload -force");
+    assert!(
+        printed.contains("has rejected") || printed.contains("has failed to load this template"),
+        "{printed}"
+    );
     assert!(site.exits(1, "status -format=json").contains("file-failing"));
 
     // The agent retries the new file now and then, but must never leave it behind.
