@@ -108,6 +108,9 @@ fn https_check_verifies_the_certificate_by_default() {
     assert_eq!(run(&mut openssl(create)).status, Some(0));
     let _server = Spawned::of(&mut openssl("s_server -quiet -www -key key -cert cert -accept 10.61.0.1:443"));
     site.reload(SECOND, Some(&duty(json!({"check": "https://10.61.0.1/"}))));
+    // SIGHUP holds a failing check back.
+    site.wait_for_output(NEIGHBOUR, "status", "was refused");
+    site.villein(SECOND, "reload -force");
     site.wait_for_output(NEIGHBOUR, "status", "certificate");
     site.reload(SECOND, Some(&duty(json!({"check": "https://10.61.0.1/", "tls_skip_verify": true}))));
     site.wait_for_standby(SECOND);
