@@ -215,7 +215,11 @@ impl SiteWorld<'_> {
             Operation::Respell => {
                 (host.uses_capitals, host.history.has_respelled) = (!host.uses_capitals, true);
             }
-            Operation::ChangeReload => host.reload_version += 1,
+            Operation::ChangeReload => {
+                host.reload_version += 1;
+                // The disk no longer holds exactly the entries that were refused, so a start applies them.
+                host.editions.held_back = None;
+            }
             _ => host.timeout_version += 1,
         }
         host.reloaded = self.now;
