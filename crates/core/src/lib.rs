@@ -50,6 +50,7 @@
 //! }
 //! ```
 
+pub mod backoff;
 mod broadcast;
 pub mod catalog;
 pub mod command;

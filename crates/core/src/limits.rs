@@ -411,9 +411,6 @@ pub(crate) const CATALOG_CONFIRM: Duration = Duration::from_secs(10);
 /// Versions that an owner skips after one of its earlier runs. That run may have made changes which only an absent member has.
 pub(crate) const CATALOG_VERSION_GAP: u64 = 1000;
 
-/// Longest time between two inquiries to a returned member. All members ask it.
-pub(crate) const CATALOG_CONFIRM_PAUSE: Duration = Duration::from_secs(1);
-
 /// Shortest time between two comparisons, which cost a connection each.
 pub(crate) const CATALOG_COMPARE_PAUSE: Duration = Duration::from_millis(200);
 

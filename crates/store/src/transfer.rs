@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::state::State;
 use crate::wire::{Packet, Part};
+use villein_core::backoff::Backoff;
 use villein_core::store::kv::limits;
 use villein_core::store::{Position, ReplicaId};
 use villein_core::text::Text;
@@ -151,7 +152,8 @@ impl Outgoing {
             self.part_bytes /= 4;
         }
         self.part_bytes = self.part_bytes.max(PART_MIN).min(part_bytes_max);
-        self.send_at = now + REPEAT.max(self.part_time * 3) * (1 << self.sends.min(2));
+        let pause = REPEAT.max(self.part_time * 3);
+        self.send_at = now + Backoff::new(pause, pause * 4).nth(self.sends);
         self.sends += 1;
         let bytes = self.snapshot.get(self.next.offset..)?.chunks(self.part_bytes).next()?;
         Some(Packet::Part(self.next, Text::from(bytes)))

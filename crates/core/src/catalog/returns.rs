@@ -8,7 +8,8 @@ use super::list::Hash;
 use super::message::{Delta, Message, Stamp};
 use super::peers::Role;
 use super::{Action, Catalog};
-use crate::limits::{CATALOG_CONFIRM, CATALOG_CONFIRM_PAUSE, CATALOG_PAUSE};
+use crate::backoff::Backoff;
+use crate::limits::{CATALOG_CONFIRM, CATALOG_PAUSE};
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,9 @@ use std::net::SocketAddr;
 /// All members ask one that has returned, at the same time. For so many of them, it has [`CATALOG_PAUSE`] to answer before they
 /// open connections instead.
 const INQUIRERS: usize = 8;
+
+/// Time between two inquiries to a returned member. It grows, because all members ask that member.
+const INQUIRY_BACKOFF: Backoff = Backoff::new(CATALOG_PAUSE, Duration::from_secs(1));
 
 #[derive(Debug, Default)]
 pub(super) struct Returns {
@@ -62,7 +66,7 @@ impl Returns {
 #[derive(Debug)]
 struct Inquiry {
     due: Instant,
-    pause: Duration,
+    backoff: Backoff,
     give_up: Instant,
     /// The first datagram since its last answer.
     unanswered_since: Option<Instant>,
@@ -74,7 +78,7 @@ impl Inquiry {
     fn new(now: Instant, former: Stamp) -> Inquiry {
         Inquiry {
             due: now,
-            pause: CATALOG_PAUSE,
+            backoff: INQUIRY_BACKOFF,
             give_up: now + CATALOG_CONFIRM,
             unanswered_since: None,
             former,
@@ -147,7 +151,7 @@ impl Catalog {
     /// Asks at once about a list that has just arrived, if it is withheld.
     pub(super) fn inquire_now(&mut self, owner: &Text) {
         if let Some(inquiry) = self.returns.take(owner) {
-            self.returns.put(owner, Inquiry { due: self.now, pause: CATALOG_PAUSE, ..inquiry });
+            self.returns.put(owner, Inquiry { due: self.now, backoff: INQUIRY_BACKOFF, ..inquiry });
         }
     }
 
@@ -170,8 +174,7 @@ impl Catalog {
                     self.returns.to_fetch.insert(owner.clone());
                 }
                 inquiry.unanswered_since.get_or_insert(now);
-                inquiry.due = inquiry.give_up.min(now + inquiry.pause);
-                inquiry.pause = (inquiry.pause * 2).min(CATALOG_CONFIRM_PAUSE);
+                inquiry.due = inquiry.give_up.min(now + inquiry.backoff.next_delay());
             }
             self.returns.put(&owner, inquiry);
         }

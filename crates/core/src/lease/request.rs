@@ -6,6 +6,7 @@ use super::message::{Ask, Request};
 use super::proposer::{Cx, Outgoing};
 use super::want::{Event, Grip, Receipt, Want, Why};
 use super::{Terms, VOTERS_MAX, VoterSet};
+use crate::backoff::Backoff;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
 
@@ -182,7 +183,7 @@ impl Round {
 
     /// Counts another send, and returns whether it is allowed.
     pub(super) fn repeat(&mut self, cx: &Cx<'_>) -> bool {
-        self.resend_at = cx.now + cx.terms.resend_interval() * (1 << self.sends);
+        self.resend_at = cx.now + Backoff::unbounded(cx.terms.resend_interval()).nth(self.sends);
         self.sends += 1;
         self.sends <= SENDS_MAX
     }

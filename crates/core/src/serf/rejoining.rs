@@ -12,6 +12,7 @@
 
 use super::entry::{Memory, Phase};
 use super::{Due, Serf};
+use crate::backoff::Backoff;
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
 use crate::limits;
@@ -52,7 +53,7 @@ pub(super) struct Rejoining {
     /// A node of the snapshot's cluster has sent a state that names every member.
     pub(super) has_complete_state: bool,
     /// Pause until the next nodes are tried.
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl Rejoining {
@@ -70,7 +71,7 @@ impl Rejoining {
             is_first_round: true,
             is_back: false,
             has_complete_state: false,
-            pause: FIRST_PAUSE,
+            backoff: Backoff::unbounded(FIRST_PAUSE),
         }
     }
 
@@ -193,7 +194,7 @@ impl Serf {
         match result {
             Ok(()) => {
                 cx.note(Note::Rejoined { name: name.clone(), addr });
-                self.rejoining.pause = FIRST_PAUSE;
+                self.rejoining.backoff.reset();
                 // Another node has the address now.
                 self.give_up(&name, true, cx);
             }
@@ -214,8 +215,7 @@ impl Serf {
                 cx.note(Note::RejoinFailed);
             }
         }
-        let pause = self.rejoining.pause.min(self.settings.reconnect_interval);
-        self.rejoining.pause = pause.saturating_mul(2);
+        let pause = self.rejoining.backoff.next_delay().min(self.settings.reconnect_interval);
         self.timers.set(Due::Rejoin, cx.now + pause);
     }
 }

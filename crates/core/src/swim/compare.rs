@@ -12,12 +12,13 @@
 use super::exchange::{answer, write};
 use super::merge::Origin;
 use super::{Swim, Timer};
+use crate::backoff::Backoff;
 use crate::crypto::Key;
 use crate::cx::Cx;
 use crate::exchange_error::ExchangeError;
 use crate::io::StreamId;
 use crate::limits;
-use crate::time::{Duration, Instant};
+use crate::time::Instant;
 use crate::wire::message::{Difference, EventSums, PushNode, PushPull, StreamMessage, Summary, View};
 use crate::wire::{Dialect, native};
 use serde::{Deserialize, Serialize};
@@ -78,7 +79,8 @@ pub(super) struct Agreement {
     is_confirmed: bool,
     /// Earliest time for the next doubt. The pauses grow longer while comparisons do not end the doubts.
     next: Instant,
-    pause: Duration,
+    /// Doubts that have been handled since the last agreement.
+    doubts: u32,
 }
 
 /// A difference between this node's knowledge and that of another node.
@@ -124,13 +126,13 @@ impl Swim {
     /// Handles a doubt, after new messages have had time to arrive.
     pub(super) fn on_mismatch_due(&mut self, cx: &mut Cx<'_>) {
         let Some(Mismatch { with, view }) = self.agreement.doubt.take() else { return };
-        let Agreement { next, pause, .. } = &mut self.agreement;
+        let Agreement { next, doubts, .. } = &mut self.agreement;
         // Something has arrived since, and the next probe shows whether it was the missing message. But where messages
         // arrive all the time, this says nothing.
-        let has_waited = cx.now.since(*next) < self.profile.probe_interval && !pause.is_zero();
-        *pause =
-            pause.saturating_mul(2).max(self.profile.probe_interval).min(self.profile.push_pull_interval);
-        *next = cx.now + *pause;
+        let has_waited = cx.now.since(*next) < self.profile.probe_interval && *doubts > 0;
+        let backoff = Backoff::new(self.profile.probe_interval, self.profile.push_pull_interval);
+        *next = cx.now + backoff.nth(*doubts);
+        *doubts = doubts.saturating_add(1);
         if view != cx.view && !has_waited && !self.knows_no_member() {
             return;
         }

@@ -9,15 +9,15 @@ use crate::log::Log;
 use raft::eraftpb::Message;
 use raft::{Raft, StateRole};
 use std::ops::Range;
+use villein_core::backoff::Backoff;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
 
 /// Ticks without a heartbeat after which an election begins.
 pub(super) const ELECTION: Range<usize> = 5..11;
 
-/// What the second attempt in a row waits longer for the votes of others. It doubles with each further one.
-const BACKOFF_MIN: Duration = Duration::from_secs(2);
-const BACKOFF_MAX: Duration = Duration::from_secs(8);
+/// Extra time for the votes of others, from the second attempt in a row on.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(8));
 
 /// Time for which a replica that has given way lets others campaign first, and by how much it waits longer than they do.
 const RELUCTANCE: Duration = Duration::from_mins(10);
@@ -118,10 +118,10 @@ fn patience(raft: &Raft<Log>, writes: &Writes) -> Duration {
     // Each leader appends an entry, so the terms after that of the last entry have had none.
     let attempt = raft.term.saturating_sub(raft.store().position().term);
     let backoff = match attempt.checked_sub(2) {
-        Some(doublings) => (BACKOFF_MIN * (1 << doublings.min(8))).min(BACKOFF_MAX),
+        Some(doublings) => BACKOFF.nth(u32::try_from(doublings).unwrap_or(u32::MAX)),
         None => Duration::ZERO,
     };
     let own_sync = writes.last_write_time();
     // A voter may have to rewrite its file, which takes two syncs.
-    backoff + if own_sync >= TICK { (own_sync * 2).min(BACKOFF_MAX) } else { Duration::ZERO }
+    backoff + if own_sync >= TICK { (own_sync * 2).min(BACKOFF.max()) } else { Duration::ZERO }
 }

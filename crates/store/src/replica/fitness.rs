@@ -7,14 +7,15 @@ use crate::log::Log;
 use raft::Raft;
 use raft::eraftpb::{Message, MessageType};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use villein_core::backoff::Backoff;
 use villein_core::store::ReplicaId;
 use villein_core::time::{Duration, Instant};
 
 /// Time for which a fault must last. It covers a call in each direction at a round trip of 400 ms.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// How often the patience doubles if giving way for TCP does not help, because no voter has it.
-const DOUBLINGS_MAX: u32 = 7;
+/// The patience grows if giving way for TCP does not help, because no voter has it.
+const TCP_PATIENCE: Backoff = Backoff::new(PATIENCE, Duration::from_secs(384));
 
 /// How many times longer than the others the leader's disk must take. On equal disks, an entry can wait for another write and then
 /// need a rewrite of the file, with two syncs each.
@@ -186,7 +187,7 @@ impl Fitness {
         }
         let test = self.test.as_mut()?;
         tcp_failures.on_voters(followers(raft).filter(|id| self.answered_at.contains_key(id)));
-        let patience = PATIENCE * (1 << tcp_failures.count.min(DOUBLINGS_MAX));
+        let patience = TCP_PATIENCE.nth(tcp_failures.count);
         let is_overdue = now.since(test.since) >= patience;
         if is_overdue {
             // On a slow link, the long heartbeats queue behind long entries, which prove the same.

@@ -10,12 +10,13 @@ use std::collections::BTreeMap;
 
 use super::fitness::long_context;
 use raft::eraftpb::{Message, MessageType};
+use villein_core::backoff::Backoff;
 use villein_core::store::kv::limits::DATAGRAM;
 use villein_core::store::{ReplicaId, SEATS};
 use villein_core::time::{Duration, Instant};
 
-/// The pause before a repetition doubles from the first to the second.
-const PAUSE: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
+/// The pause before a repetition.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(2));
 
 /// Bytes from which an append is bulky. A copy of a shorter one costs little more than a long heartbeat and its response.
 const BULKY: usize = 8 << 10;
@@ -29,7 +30,7 @@ struct Sent {
     /// The leader's term, and the index that the entries follow.
     start: (u64, u64),
     at: Instant,
-    pause: Duration,
+    backoff: Backoff,
     /// The time of the last copy, while that may still be under way.
     pending_since: Option<Instant>,
 }
@@ -50,25 +51,29 @@ impl Repeats {
             return Pace::Send;
         }
         let start = (append.term, append.index);
-        let pause = match self.0.get_mut(&append.to).filter(|sent| sent.start == start) {
-            Some(sent) if now.since(sent.at) < sent.pause => return Pace::Drop,
-            Some(Sent { pending_since: Some(since), at, pause, .. }) => {
-                (*at, *pause) = (now, (*pause * 2).min(PAUSE[1]));
+        let backoff = match self.0.get_mut(&append.to).filter(|sent| sent.start == start) {
+            Some(sent) if now.since(sent.at) < sent.backoff.delay() => return Pace::Drop,
+            Some(Sent { pending_since: Some(since), at, backoff, .. }) => {
+                *at = now;
+                backoff.advance();
                 let Message { from, to, term, .. } = *append;
                 let (msg_type, context) = (MessageType::MsgHeartbeat, long_context(*since).into());
                 return Pace::Probe(
                     Message { msg_type, from, to, term, context, ..Message::default() }.into(),
                 );
             }
-            Some(sent) => (sent.pause * 2).min(PAUSE[1]),
-            None => PAUSE[0],
+            Some(sent) => {
+                sent.backoff.advance();
+                sent.backoff
+            }
+            None => BACKOFF,
         };
         if self.0.len() > SEATS {
             self.0.clear();
         }
         self.0.insert(
             append.to,
-            Sent { start, at: now, pause, pending_since: (bytes >= BULKY).then_some(now) },
+            Sent { start, at: now, backoff, pending_since: (bytes >= BULKY).then_some(now) },
         );
         Pace::Send
     }
@@ -105,7 +110,7 @@ mod tests {
         let entries = vec![Entry { context: vec![0; BULKY].into(), ..Entry::default() }];
         let (mut repeats, append) =
             (Repeats::default(), Message { entries: entries.into(), ..Message::default() });
-        let after = |pauses| Instant::ORIGIN + PAUSE[1] * pauses;
+        let after = |pauses| Instant::ORIGIN + BACKOFF.max() * pauses;
         repeats.pace(&append, after(0));
         let Pace::Probe(heartbeat) = repeats.pace(&append, after(1)) else {
             panic!("the first copy is under way")

@@ -12,6 +12,7 @@ use super::message::{Ask, Request};
 use super::request::{Hold, LeaseRequest, Round, SENDS_MAX, State};
 use super::want::{Event, Grip, Receipt, Want, WantId, Why};
 use super::{Terms, VOTERS_MAX};
+use crate::backoff::Backoff;
 use crate::limits;
 use crate::rng::Rng;
 use crate::text::Text;
@@ -24,8 +25,8 @@ const RESUME_GAP: usize = 1 << 12;
 /// Shortest pause of a host that does not wait, and may get the lease all the same.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Longest first pause of a host whose ballot was too low, because another one asked at the same time.
-const DUEL_BACKOFF: Duration = Duration::from_millis(20);
+/// Longest pause of a host whose ballot was too low, because another one asked at the same time.
+const DUEL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(1280));
 
 /// The requests and leases of this host.
 #[derive(Clone, Debug)]
@@ -415,7 +416,7 @@ impl PendingRelease {
 /// The refusal told this host the current ballots, so it may ask again at once. A second refusal means that another proposer
 /// duels with it, and only random pauses end that.
 fn pause_after_low_ballot(failures: u32, rng: &mut Rng) -> Duration {
-    if failures > 1 { rng.duration_below(DUEL_BACKOFF * (1 << failures.min(6))) } else { Duration::ZERO }
+    if failures > 1 { rng.duration_below(DUEL_BACKOFF.nth(failures)) } else { Duration::ZERO }
 }
 
 /// Counts a failed attempt, and returns the state in which the request awaits its next one.
@@ -423,12 +424,11 @@ fn back_off(request: &mut LeaseRequest, rng: &mut Rng, cx: &Cx<'_>) -> State {
     let lease_time = cx.terms.time;
     let is_unreachable = request.why == Why::Unreachable;
     request.failures = if request.is_ballot_low || is_unreachable { request.failures + 1 } else { 0 };
-    let factor = 1 << request.failures.min(6);
     if request.is_ballot_low {
         return State::prepare_at(cx.now + pause_after_low_ballot(request.failures, rng));
     }
     if is_unreachable {
-        let longest_pause = (cx.terms.resend_interval() * factor).min(lease_time);
+        let longest_pause = Backoff::new(cx.terms.resend_interval(), lease_time).nth(request.failures.min(6));
         return State::prepare_at(cx.now + rng.duration_below(longest_pause));
     }
     if !request.want.waits {

@@ -4,15 +4,15 @@
 //! voluntarily only while the list lacks it. The leader promotes no replica whose agent has not stored its seat.
 
 use super::{Action, Cx, Link, Note};
+use crate::backoff::Backoff;
 use crate::store::{Body, Open, Phase, Role, Seat, Status, ToAgent, ToReplica, UnownedLog, VoterList};
 use crate::time::{Duration, Instant};
 
 /// Time for which a replica without a seat waits for one.
 const INVITATION: Duration = Duration::from_secs(10);
 
-/// Pause before a replica that has failed starts again. It doubles with each failure.
-const BACKOFF_MIN: Duration = Duration::from_millis(250);
-const BACKOFF_MAX: Duration = Duration::from_secs(16);
+/// Pause before a replica that has failed starts again.
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(16));
 
 /// Failures in a row after which a replica that no list needs is given up without removing its files.
 const FAILURES_MAX: u32 = 2;
@@ -71,7 +71,7 @@ impl Supervisor {
         if count == 0 || last_reason != why {
             cx.out.push(Action::Note(Note::ReplicaFailed(why.to_owned())));
         }
-        self.start_at = cx.now + (BACKOFF_MIN * (1 << count.min(8))).min(BACKOFF_MAX);
+        self.start_at = cx.now + RESTART_BACKOFF.nth(count);
         self.failures = Some(Failures { count: count.saturating_add(1), last_reason: why.to_owned() });
     }
 }
