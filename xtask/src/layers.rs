@@ -1,19 +1,16 @@
-//! The layers of `agent` and `host`: a file imports only from its own layer and from those below.
+//! The layers of `model`, `agent` and `host`: a file imports only from its own layer and from those below.
 //!
 //! Paths are read from the text, which rustfmt has made regular. Unit tests may import anything.
 
 /// Top-level modules of each layered crate, the lowest first.
-const LAYERS: [(&str, &[&str]); 2] = [
+const LAYERS: [(&str, &[&str]); 3] = [
+    ("crates/model/src/", &["limits", "io", "text", VALUES, "render"]),
     (
         "crates/agent/src/",
         &[
             "limits",
             "io",
-            "text",
-            "model",
             "client",
-            "render",
-            "config",
             "cx",
             "features",
             "records",
@@ -43,6 +40,9 @@ const LAYERS: [(&str, &[&str]); 2] = [
     ),
 ];
 
+/// The layer of all top-level modules that the list does not name.
+const VALUES: &str = "*";
+
 /// The root of a crate, which exports items of all layers.
 const ROOT: &str = "lib";
 
@@ -67,7 +67,8 @@ pub(crate) fn check(name: &str, code: &str, problems: &mut Vec<String>) {
     if module[0] == ROOT {
         return;
     }
-    let rank = |layer: &str| layers.iter().position(|known| *known == layer);
+    let position = |layer: &str| layers.iter().position(|known| *known == layer);
+    let rank = |layer: &str| position(layer).or(position(VALUES));
     let Some(own) = rank(module[0]) else {
         return problems
             .push(format!("{name}: belongs to no layer; move it, or add one in xtask/src/layers.rs"));
@@ -173,12 +174,12 @@ mod tests {
     fn upward_imports_are_found_in_every_notation() {
         for code in [
             "\nuse crate::cx::Cx;",
-            "\nuse crate::{\n    text::{escape as e, time},\n    cx::Cx,\n};",
+            "\nuse crate::{\n    io::{render as r, outbox},\n    cx::Cx,\n};",
             "\nfn f(cx: &crate::cx::Cx<'_>) {}",
             "\nuse super::super::cx::Cx;",
         ] {
             assert_eq!(
-                problems("agent/src/model/tags.rs", code),
+                problems("agent/src/client/drain.rs", code),
                 [":2: imports cx::Cx: it is in a higher layer"]
             );
         }
@@ -186,6 +187,17 @@ mod tests {
             problems("host/src/fs/mod.rs", "use super::net::bind;"),
             [":1: imports net::bind: it is in a higher layer"]
         );
+    }
+
+    #[test]
+    fn values_lie_between_text_and_render() {
+        for (file, code, count) in [
+            ("tags.rs", "use crate::{drain::DrainReason, text::escape};", 0),
+            ("tags.rs", "use crate::render::Form;", 1),
+            ("text/time.rs", "use crate::tags::SERVICES;", 1),
+        ] {
+            assert_eq!(problems(&format!("model/src/{file}"), code).len(), count, "{file}: {code}");
+        }
     }
 
     #[test]

@@ -108,10 +108,14 @@ fn main() -> ExitCode {
 
 fn simulate(arguments: &[&str]) -> bool {
     eprintln!("Building the simulator. The first build takes several minutes.");
-    // Only whole agents run that crate's code, and optimising it takes nearly half of the build.
+    // Only whole agents run the code of these crates, and optimising it takes nearly half of the build.
     let runs_agents = arguments.iter().any(|word| ["agents", "files", "fleet"].contains(word));
-    let plain_agent = (!runs_agents).then_some("--config=profile.dev.package.villein-agent.opt-level=0");
-    cargo::run_tool("sim", &[cargo::OPTIMISED].into_iter().chain(plain_agent).collect::<Vec<_>>(), arguments)
+    let mut flags = vec![cargo::OPTIMISED];
+    if !runs_agents {
+        flags.push("--config=profile.dev.package.villein-agent.opt-level=0");
+        flags.push("--config=profile.dev.package.villein-model.opt-level=0");
+    }
+    cargo::run_tool("sim", &flags, arguments)
 }
 
 /// Prints the error, if any, and returns whether the task succeeded.

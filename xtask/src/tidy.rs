@@ -11,6 +11,17 @@ const FUNCTION_LINES: usize = 70;
 /// Lines of code in one runtime crate before its tests: more means that shared code belongs in `villein-host`.
 const RUNTIME_LINES: usize = 500;
 
+/// The sources without I/O, except for [`GUARD_DRIVER`].
+const PURE: [&str; 6] = [
+    "crates/core/src",
+    "crates/store/src",
+    "crates/model/src",
+    "crates/config/src",
+    "crates/guard/src",
+    "crates/agent/src",
+];
+const GUARD_DRIVER: &str = "crates/guard/src/driver";
+
 /// What the pure crates must not use: I/O, and sources of nondeterminism.
 const IMPURE: &[&str] = &[
     "std::fs",
@@ -42,16 +53,16 @@ const LEFTOVERS: &[&str] =
 
 /// The files that may name the tag `villein_out`. All others ask `OutOfService`, so that its sentence has one parser.
 const OUT_OF_SERVICE_TAG: [&str; 8] = [
-    "crates/agent/src/model/out_of_service.rs",
+    "crates/model/src/out_of_service.rs",
     // These define it and write it.
-    "crates/agent/src/model/tags.rs",
+    "crates/model/src/tags.rs",
     "crates/agent/src/features/health/mod.rs",
     "crates/agent/src/features/health/announcement.rs",
     // These refuse it as an operator's tag.
-    "crates/agent/src/config/values.rs",
+    "crates/config/src/values.rs",
     "crates/agent/src/api/rpc/commands.rs",
     // In the catalog, the same name carries the output of an instance's check.
-    "crates/agent/src/model/service/endpoint.rs",
+    "crates/model/src/service/endpoint.rs",
     // The library does not need the agent, and only asks whether the tag is set.
     "crates/villein/src/member.rs",
 ];
@@ -142,7 +153,7 @@ fn check(name: &str, text: &str, problems: &mut Vec<String>) {
             ));
         }
     }
-    if ["crates/core/src", "crates/store/src", "crates/agent/src"].iter().any(|pure| name.starts_with(pure)) {
+    if PURE.iter().any(|pure| name.starts_with(pure)) && !name.starts_with(GUARD_DRIVER) {
         find(IMPURE, name, code, problems);
     }
     check_out_of_service_tag(name, code, problems);
@@ -160,7 +171,7 @@ fn check_out_of_service_tag(name: &str, code: &str, problems: &mut Vec<String>) 
     for (line, number) in code.lines().zip(1..).filter(|(line, _)| !line.trim_start().starts_with("//")) {
         if line.contains("UNAVAILABLE_TAG") || line.contains("\"villein_out\"") {
             problems.push(format!(
-                "{name}:{number}: reads the tag villein_out; use model::out_of_service instead"
+                "{name}:{number}: reads the tag villein_out; use villein_model::out_of_service instead"
             ));
         }
     }

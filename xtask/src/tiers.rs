@@ -221,7 +221,7 @@ mod tests {
     fn modules_with_dist_are_all_listed() {
         let mut grep = Command::new("grep");
         grep.args(["-rl", "--exclude-dir=harness", "has_distribution()", "."]);
-        let found = grep.current_dir(crate::root().join("crates/cli/tests/system")).output();
+        let found = grep.current_dir(crate::root().join("crates/e2e/tests/system")).output();
         let found = String::from_utf8(found.expect("there is grep").stdout).expect("the paths are text");
         let module = |file: &str| file.trim_start_matches("./").trim_end_matches(".rs").replace('/', "::");
         let mut modules: Vec<String> = found.lines().map(module).collect();

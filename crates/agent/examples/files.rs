@@ -2,9 +2,9 @@
 //! `cargo run --release -p villein-agent --example files`.
 
 use std::time::{Duration, Instant};
-use villein_agent::model::host::Host;
-use villein_agent::render::Form;
-use villein_agent::render::template::Template;
+use villein_model::host::Host;
+use villein_model::render::Form;
+use villein_model::render::template::Template;
 
 const MEMBERS: u16 = 5000;
 const RUNS: usize = 15;

@@ -21,18 +21,13 @@
 pub mod agent;
 pub mod api;
 pub mod client;
-pub mod config;
 pub mod cx;
 pub mod features;
 pub mod io;
-pub mod limits;
-pub mod model;
 pub mod ops;
 mod problems;
 pub mod recording;
 pub mod records;
-pub mod render;
-pub mod text;
 
 pub use agent::Agent;
 pub use agent::observer::Heard;

@@ -6,7 +6,7 @@ use crate::cluster::Program;
 use crate::hosts::{self, ConfigFile};
 use serde_json::{Value, json};
 use std::time::Duration;
-use villein_agent::config::decoder::decode;
+use villein_config::decoder::decode;
 
 const CLUSTER: &str = include_str!("../../dist/examples/tutorial/cluster.json");
 

@@ -7,11 +7,11 @@ pub(crate) mod refusal;
 mod runtime;
 
 use crate::flags::AgentArgs;
-use villein_agent::config::Sources;
 use villein_agent::features::cluster::EXIT_RESTART;
-use villein_agent::model::join_token::JoinToken;
+use villein_config::Sources;
 use villein_host::run::restart::restart;
 use villein_host::start::{Console, start};
+use villein_model::join_token::JoinToken;
 use villein_rpc::system::os_words;
 
 /// Runs an agent with these arguments. Returns the exit status.

@@ -37,7 +37,8 @@ pub(crate) use self::voters::{InitArgs, VotersArgs};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
-use villein_agent::config::lint::command::quoted;
+use villein_client::AgentAddress;
+use villein_config::lint::command::quoted;
 use villein_core::character::{plain, remedy};
 use villein_core::text::{Secret, Text};
 
@@ -180,6 +181,12 @@ pub struct RpcArgs {
     #[arg(long, value_name = "TOKEN", value_parser = text::<Secret>())]
     #[arg(help = "RPC token of the agent [default: $SERF_RPC_AUTH]")]
     pub rpc_auth: Option<Secret>,
+}
+
+impl From<&RpcArgs> for AgentAddress {
+    fn from(args: &RpcArgs) -> AgentAddress {
+        AgentAddress { rpc_addr: args.rpc_addr.clone(), rpc_auth: args.rpc_auth.clone() }
+    }
 }
 
 /// Flags and arguments of `status` and `why`.
@@ -511,7 +518,7 @@ pub(crate) fn is_bare_tag(word: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use villein_agent::config::File;
+    use villein_config::File;
 
     #[test]
     fn definitions_are_consistent() {

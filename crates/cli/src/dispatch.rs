@@ -8,19 +8,20 @@ use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use villein_agent::model::join_token::JoinToken;
-use villein_agent::model::problem;
-use villein_agent::model::service::ServiceName;
+use villein_guard::driver;
+use villein_model::join_token::JoinToken;
+use villein_model::problem;
+use villein_model::service::ServiceName;
 
 use clap::{Arg, Command};
 
 use crate::args::{self, Invocation};
-use crate::commands::{self, Failure, warn};
 use crate::goflags::{self, Fault};
 use crate::mistyped::TypographicFlag;
 use crate::persona::Persona;
 use crate::terminal::Terminal;
-use crate::{agent, extra_args, govalue, habits, help, member_filter, misplaced_token, overview};
+use crate::{agent, commands, extra_args, govalue, habits, help, member_filter, misplaced_token, overview};
+use villein_client::{Failure, warn};
 
 /// Exit status when no command is named.
 const NO_COMMAND: u8 = 127;
@@ -55,14 +56,14 @@ pub fn run(line: &[OsString]) -> u8 {
         None => (OsStr::new(args::PROGRAM), line),
     };
     match words.split_first() {
-        Some((first, words)) if first == villein_agent::features::duties::guard::GUARD => {
-            return commands::lock::guard(words);
+        Some((first, words)) if first == villein_config::guard::GUARD => {
+            return driver::guard::run(words);
         }
         Some((first, words)) if first == villein_host::children::replica::REPLICA => {
             return crate::replica::run(words);
         }
-        Some((first, words)) if first == commands::lock::HOLD_ADDRESS => {
-            return commands::lock::hold_address(words);
+        Some((first, words)) if first == driver::hold_address::HOLD_ADDRESS => {
+            return driver::hold_address::run(words);
         }
         Some((first, words))
             if first == commands::complete::COMPLETE

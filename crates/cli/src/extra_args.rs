@@ -7,11 +7,11 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use villein_agent::config::lint::command::{quoted, without_draft};
-use villein_agent::text::escape;
+use villein_config::lint::command::{quoted, without_draft};
 use villein_core::character::plain;
 use villein_core::gotext::parse_duration;
 use villein_host::start::command_flaw;
+use villein_model::text::escape;
 
 use crate::args;
 use crate::goflags::{Rewritten, known, parts};

@@ -1,7 +1,7 @@
 //! The flags of `agent` (agent.md 2), derived from the table of settings.
 //!
 //! Each row with a flag becomes a clap argument, and the parsed flags become one more source of settings.
-//! [`villein_agent::config::values`] validates them like those of files. Invariant: an absent flag changes nothing.
+//! [`villein_config::values`] validates them like those of files. Invariant: an absent flag changes nothing.
 
 use crate::args::{path, split_tag};
 use crate::govalue::{boolean, integer, text};
@@ -10,9 +10,9 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use villein_agent::config::entry::handler::HandlerSpec;
-use villein_agent::config::raw::{Record, Setting, Slot, all_settings};
-use villein_agent::config::{File, Sources};
+use villein_config::entry::handler::HandlerSpec;
+use villein_config::raw::{Record, Setting, Slot, all_settings};
+use villein_config::{File, Sources};
 use villein_core::gotext::{duration_remedy, parse_duration};
 use villein_core::text::{Secret, Text};
 

@@ -5,9 +5,9 @@
 
 use clap::builder::Str;
 use clap::{Arg, Command};
-use villein_agent::config::Setting;
-use villein_agent::config::raw::all_settings;
-use villein_agent::model::problem::Description;
+use villein_config::Setting;
+use villein_config::raw::all_settings;
+use villein_model::problem::Description;
 
 /// Longest line, in characters.
 const WIDTH: usize = 80;
@@ -396,7 +396,7 @@ mod tests {
     use super::*;
     use crate::args::program;
 
-    use villein_agent::config::decoder::decode;
+    use villein_config::decoder::decode;
 
     #[test]
     fn help_fits_a_terminal_and_describes_every_flag() {

@@ -4,9 +4,9 @@
 //! empty value never chooses hosts for `exec`, `wait`, `render` or `services`; `members` and `query` keep
 //! the meaning of Serf's.
 
-use villein_agent::config::lint::command::quoted;
-use villein_agent::config::lint::expression::{self, NOTHING};
-use villein_agent::text::escape;
+use villein_config::lint::command::quoted;
+use villein_config::lint::expression::{self, NOTHING};
+use villein_model::text::escape;
 
 use crate::args::is_bare_tag;
 use crate::goflags::Rewritten;

@@ -5,7 +5,7 @@
 use std::os::unix::ffi::OsStrExt;
 
 use clap::Command;
-use villein_agent::model::join_token::JoinToken;
+use villein_model::join_token::JoinToken;
 
 use crate::goflags::Rewritten;
 use crate::mistyped::is_secret;

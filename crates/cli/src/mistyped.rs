@@ -7,10 +7,10 @@
 //! because any value may be a key.
 
 use std::any::TypeId;
-use villein_agent::config::raw::find_setting;
 
 use clap::{Arg, Command};
-use villein_agent::config::Setting;
+use villein_config::Setting;
+use villein_config::raw::find_setting;
 use villein_core::character::{self, is_blank, named, plain};
 use villein_core::crypto::decode_base64;
 use villein_core::text::Secret;

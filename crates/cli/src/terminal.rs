@@ -5,7 +5,7 @@
 use std::io::{self, IsTerminal};
 
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
-use villein_agent::text::escape;
+use villein_model::text::escape;
 
 /// Colour with a meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

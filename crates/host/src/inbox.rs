@@ -16,9 +16,10 @@ use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
-use villein_agent::io::{
-    Caller, ChildId, ChildStatus, ConfigFile, Conn, FileContents, FileId, Input, ResolveId, SaveId, Signal,
-    Sink, Socket,
+use villein_agent::io::Input;
+use villein_model::io::{
+    Caller, ChildId, ChildStatus, ConfigFile, Conn, FileContents, FileId, ResolveId, SaveId, Signal, Sink,
+    Socket,
 };
 
 /// Something that happened outside, with its bytes.

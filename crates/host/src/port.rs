@@ -1,6 +1,6 @@
 //! Listening sockets for streams, by their protocol, and the names of connections that they accept.
 
-use villein_agent::io::{Conn, StreamId};
+use villein_model::io::{Conn, StreamId};
 
 /// Protocol of a listening TCP socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,7 +6,7 @@
 use std::error::Error;
 use std::thread;
 use std::time::Duration;
-use villein_agent::config::{File, Sources};
+use villein_config::{File, Sources};
 use villein_host::start::{Chosen, Console, start};
 use villein_rpc::Client;
 use villein_rpc::request::UserEvent;

@@ -1,8 +1,8 @@
 //! The containers of a typical site, for measurements of the catalog.
 
-use villein_agent::model::service::endpoint::Endpoint;
-use villein_agent::model::service::{Service, State};
 use villein_core::catalog::List;
+use villein_model::service::endpoint::Endpoint;
+use villein_model::service::{Service, State};
 
 /// Services of the site. Each runs in two versions.
 const SERVICES: usize = 500;

@@ -6,7 +6,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-use villein_agent::config::File;
+use villein_config::File;
 
 /// Pause between two attempts to reach the seeds. The members of a program start in any order.
 const JOIN_RETRY: Duration = Duration::from_secs(2);

@@ -11,9 +11,9 @@ use socket2::Socket;
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 use std::{io, thread};
-use villein_agent::io::Signal;
 use villein_host::inbox::{Arrival, Sender};
 use villein_host::run::embed::{EmbedError, embed};
+use villein_model::io::Signal;
 
 /// Longest wait for the agent's thread after its connection has closed.
 const EXIT_TIME: Duration = Duration::from_secs(5);

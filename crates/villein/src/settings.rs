@@ -4,10 +4,10 @@ use crate::builder::Builder;
 use crate::error::Error;
 use crate::log::Log;
 use std::net::{IpAddr, SocketAddr};
-use villein_agent::config::enrollment::keyring_path;
-use villein_agent::config::{File, Sources, values};
-use villein_agent::model::join_token::JoinToken;
+use villein_config::enrollment::keyring_path;
+use villein_config::{File, Sources, values};
 use villein_core::crypto::{Key, Keyring};
+use villein_model::join_token::JoinToken;
 
 /// The agent's flags and keys, and the methods that set them.
 const METHODS: [(&str, &str); 16] = [

@@ -7,8 +7,6 @@ use crate::cx::effect::{ListPart, ReplyTo};
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::io::Outbox;
-use crate::limits::CATALOG_GLANCE;
-use crate::model::peer::PeerMessage;
 use crate::records::catalog_file::WITHHELD;
 use villein_core::catalog::{Action, Input, List, Peer, RequestId};
 use villein_core::command::Command;
@@ -16,6 +14,8 @@ use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
+use villein_model::limits::CATALOG_GLANCE;
+use villein_model::peer::PeerMessage;
 
 /// First bytes of a datagram of the catalog. Those of leases are all zero, and those of `doctor` are random.
 pub const CATALOG_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 1];

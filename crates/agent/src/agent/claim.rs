@@ -3,14 +3,14 @@
 //! Lease files and keys are never dropped: forgetting a vote is unsafe, and an image may hold the keys on purpose.
 
 use super::Agent;
-use crate::config::Settings;
 use crate::cx::state_file::StateFile;
 use crate::features::health::without_drains;
-use crate::text::escape;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use villein_config::Settings;
 use villein_core::note::Level;
 use villein_core::snapshot::{Owner, Restored, Snapshot};
+use villein_model::text::escape;
 
 pub(super) fn claim(snapshot: &mut Snapshot, settings: &mut Settings, machine: u64) {
     let node = &settings.node;

@@ -3,24 +3,24 @@
 //! Invariant: effects are applied in their order, and an exit is the last one.
 
 use super::Agent;
-use crate::config::entry::service::ServiceRule;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::cx::file_stamps::FileKey;
 use crate::cx::request::{KvAnswer, KvClient, Response};
 use crate::cx::state_file::StateFiles;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
 use crate::io::{Outbox, SyncTarget};
-use crate::model::service::check_state::CheckState;
-use crate::model::shutdown::Ending;
 use crate::ops::reload::Answer;
 use crate::records;
 use crate::records::config::Setback;
 use std::path::Path;
+use villein_config::entry::service::ServiceRule;
 use villein_core::command::{Command, CommandId};
 use villein_core::crypto::Keyring;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::{catalog, io as node_io};
+use villein_model::service::check_state::CheckState;
+use villein_model::shutdown::Ending;
 use villein_rpc::voters::Voters;
 
 impl Agent {

@@ -5,16 +5,16 @@ use crate::api::consul::CONSUL_CONN;
 use crate::cx::Cx;
 use crate::cx::faults::Fault;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
-use crate::io::secret_files::InspectedFiles;
-use crate::io::{Conn, ConnEvent, Outbox, Printed, ProcessEnv, ResolveId, Signal, Sink, Socket};
-use crate::io::{Input, SyncTarget};
+use crate::io::{Input, Outbox, SyncTarget};
 use crate::records;
 use crate::records::config::Setback;
-use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::io::{self as node_io, StreamEvent, StreamId};
 use villein_core::mdns;
 use villein_core::note::Level;
+use villein_model::io::secret_files::InspectedFiles;
+use villein_model::io::{Conn, ConnEvent, Printed, ProcessEnv, ResolveId, Signal, Sink, Socket};
+use villein_model::text::escape;
 
 impl Agent {
     pub(super) fn on_input(&mut self, input: Input<'_>, out: &mut Outbox) {

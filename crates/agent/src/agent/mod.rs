@@ -10,9 +10,6 @@ use self::ticks::Shared;
 use crate::api::consul::Consul;
 use crate::api::http::Http;
 use crate::api::rpc::Rpc;
-use crate::config::Settings;
-use crate::config::reload::Reloader;
-use crate::config::setup::Setup;
 use crate::cx::announced_prefixes::AnnouncedPrefixes;
 use crate::cx::buffers::Buffers;
 use crate::cx::counters::Counters;
@@ -29,14 +26,12 @@ use crate::cx::telemetry::Telemetry;
 use crate::cx::throttle::Throttle;
 use crate::features::cluster::{self, EnrollmentChange, LifecycleState};
 use crate::features::{self, Features, Seeds};
-use crate::io::{Clock, Input, Outbox};
-use crate::model::expulsion::Seal;
-use crate::model::leaders::Leaders;
-use crate::model::records;
-use crate::model::service::Services;
-use crate::model::voters::Voters;
+use crate::io::{Input, Outbox};
 use crate::ops::{self, Ops};
 use std::collections::{BTreeMap, VecDeque};
+use villein_config::Settings;
+use villein_config::reload::Reloader;
+use villein_config::setup::Setup;
 use villein_core::catalog::{Catalog, Lists};
 use villein_core::command::CommandId;
 use villein_core::member::Event;
@@ -45,6 +40,12 @@ use villein_core::rng::Rng;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::{Instant, earliest};
 use villein_core::{Node, io as node_io};
+use villein_model::expulsion::Seal;
+use villein_model::io::Clock;
+use villein_model::leaders::Leaders;
+use villein_model::records;
+use villein_model::service::Services;
+use villein_model::voters::Voters;
 
 /// One agent as a deterministic state machine.
 ///
@@ -344,7 +345,7 @@ impl Agent {
     }
 
     /// Whether this client may hold a duty, and holds a lease or waits for one.
-    pub fn has_lease(&self, conn: crate::io::Conn) -> bool {
+    pub fn has_lease(&self, conn: villein_model::io::Conn) -> bool {
         self.features.duties.report().has_lease(conn)
     }
 

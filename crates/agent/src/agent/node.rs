@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use super::Agent;
 use crate::features::{cluster, duties, handlers, store};
-use crate::io::{Conn, ConnOp, Outbox, Socket};
+use crate::io::Outbox;
 use crate::records::service_events::Audience;
-use crate::text::escape;
 use villein_core::io::{self as node_io, StreamId, StreamOp};
 use villein_core::member::{Event, MemberEventKind, Status};
 use villein_core::note::Level;
+use villein_model::io::{Conn, ConnOp, Socket};
+use villein_model::text::escape;
 
 impl Agent {
     /// Gives the node an input and carries out its actions.

@@ -4,12 +4,12 @@ use super::Agent;
 use crate::cx::faults::{FailedFile, Fault};
 use crate::features::{duties, store};
 use crate::io::Outbox;
-use crate::limits::STANDSTILL;
 use crate::problems::cluster::absence;
-use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::note::{Component, Level, Note};
 use villein_core::text::Text;
+use villein_model::limits::STANDSTILL;
+use villein_model::text::escape;
 
 impl Agent {
     pub(super) fn on_note(&mut self, note: &Note, out: &mut Outbox) {

@@ -4,11 +4,11 @@
 //! reads the log, and gets copies of notes and events.
 
 use crate::cx::log::{self, Log};
-use crate::io::Clock;
-use crate::model::records;
-use crate::text::escape;
 use villein_core::member::Event;
 use villein_core::note::{Level, Note};
+use villein_model::io::Clock;
+use villein_model::records;
+use villein_model::text::escape;
 use villein_rpc::Record;
 
 /// One thing that the agent reported.

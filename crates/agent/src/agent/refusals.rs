@@ -3,19 +3,20 @@
 //! `ops/reload` judges, and `records/refused.rs` remembers. Invariant: every other setting comes from the disk.
 
 use super::Agent;
-use crate::config::entry::file::Source;
-use crate::config::lists::{FileSet, Lists, Verdict};
 use crate::cx::effect::{Effect, SignalStep};
 use crate::cx::state_file::StateFile;
 use crate::features::{cluster, files};
-use crate::io::preflight::StoredRefusal;
-use crate::io::{ConfigFile, Outbox};
-use crate::model::remedy;
+use crate::io::Outbox;
 use crate::ops::reload::review;
 use crate::records::config::Setback;
 use crate::records::refused::{Refused, running_files};
 use std::path::{Path, PathBuf};
+use villein_config::entry::file::Source;
+use villein_config::lists::{FileSet, Lists, Verdict};
 use villein_core::note::Level;
+use villein_model::io::ConfigFile;
+use villein_model::io::preflight::StoredRefusal;
+use villein_model::remedy;
 
 impl Agent {
     /// Where an earlier run would have recorded a refusal. If the file exists, the driver gives it to the agent before the start,

@@ -1,20 +1,21 @@
 //! Reads the configuration again: to apply it, or to check it before the agent restarts itself.
 
 use super::Agent;
-use crate::config::generation::Generation;
-use crate::config::lists::Lists;
 use crate::cx::effect::{Effect, ReplyTo, Restoration, Transition};
 use crate::cx::request::{RequestId, Response};
 use crate::features::cluster::{self, EnrollmentChange};
 use crate::features::files;
-use crate::io::preflight::{Preflight, Review};
-use crate::io::{ConfigFile, Outbox};
+use crate::io::Outbox;
 use crate::ops::reload::{Answer, review};
 use crate::records;
 use crate::records::config::Setback;
 use crate::records::refused::running_files;
-use crate::text::escape;
+use villein_config::generation::Generation;
+use villein_config::lists::Lists;
 use villein_core::note::Level;
+use villein_model::io::ConfigFile;
+use villein_model::io::preflight::{Preflight, Review};
+use villein_model::text::escape;
 use villein_rpc::reload::Reload;
 
 impl Agent {

@@ -9,13 +9,14 @@ use crate::cx::request::{
 };
 use crate::features::cluster::EnrollmentChange;
 use crate::features::{cluster, duties, exec, files, health, instances, store};
-use crate::io::{Conn, Outbox};
-use crate::model::drain::{Drain, DrainReason};
+use crate::io::Outbox;
 use crate::ops::config;
 use crate::ops::doctor::Examination;
 use villein_core::command::{CommandError, Reply};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::drain::{Drain, DrainReason};
+use villein_model::io::Conn;
 use villein_rpc::Request as Body;
 use villein_rpc::drain::AwaitDrain;
 use villein_rpc::request::Lock;

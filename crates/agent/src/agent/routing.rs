@@ -11,10 +11,8 @@ use crate::cx::state_file::StateFile;
 use crate::features::duties::LEASE_MARK;
 use crate::features::store::STORE_MARK;
 use crate::features::{cluster, duties, exec, files, handlers, health, instances, store};
+use crate::io::Outbox;
 use crate::io::render::{RenderId, RenderOutput};
-use crate::io::tls::Validity;
-use crate::io::{ChildId, ChildStatus, FileContents, FileId, Outbox, Printed};
-use crate::model::peer::PeerMessage;
 use crate::ops::reload::Answer;
 use crate::ops::status::StatusCollector;
 use crate::ops::why::Why;
@@ -23,6 +21,9 @@ use villein_core::catalog;
 use villein_core::command::{CommandError, Reply};
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
+use villein_model::io::tls::Validity;
+use villein_model::io::{ChildId, ChildStatus, FileContents, FileId, Printed};
+use villein_model::peer::PeerMessage;
 
 impl Agent {
     /// Handles the exit of a child. A script has all its output in `output`.

@@ -5,12 +5,13 @@
 //! followed by "ready" or "stopping". The watchdog is pinged only on a tick after which the node has no overdue work, so an
 //! agent that cannot probe and gossip stops pinging it.
 
-use crate::config::ServiceManager;
 use crate::features::cluster::{EXIT_MISCONFIGURED, EXIT_RESTART, LifecycleState};
-use crate::io::{Outbox, ServiceState};
-use crate::limits::{CLEARING_PATIENCE, EXIT_ALLOWANCE, STATUS_INTERVAL, WATCHDOG_INTERVAL_MIN};
+use crate::io::Outbox;
+use villein_config::ServiceManager;
 use villein_core::Node;
 use villein_core::time::{Duration, Instant, earliest};
+use villein_model::io::ServiceState;
+use villein_model::limits::{CLEARING_PATIENCE, EXIT_ALLOWANCE, STATUS_INTERVAL, WATCHDOG_INTERVAL_MIN};
 
 /// State of the agent, as it was reported to the service manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,12 +6,12 @@ use super::Agent;
 use crate::api::http::records;
 use crate::features::{cluster, dns, duties, files, handlers, store};
 use crate::io::Outbox;
-use crate::model::service::changes::Change;
-use crate::model::service::{Health, Provider};
 use crate::records::service_events::Audience;
 use std::sync::Arc;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
+use villein_model::service::changes::Change;
+use villein_model::service::{Health, Provider};
 
 impl Agent {
     /// Follows an input of the node.

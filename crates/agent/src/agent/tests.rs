@@ -3,16 +3,17 @@
 mod released;
 
 use super::*;
-use crate::config::{Machine, Settings};
-use crate::io::{Action, Clock, Conn, ConnEvent, Input};
-use crate::limits::RPC_HANDSHAKE;
+use crate::io::{Action, Input};
 use std::net::{IpAddr, Ipv4Addr};
+use villein_config::{Machine, Settings};
 use villein_core::command::Reply;
 use villein_core::config::Config as NodeConfig;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::member::WireAddr;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{Clock, Conn, ConnEvent};
+use villein_model::limits::RPC_HANDSHAKE;
 use villein_rpc::Request;
 use villein_rpc::request::{Handshake, VERSION};
 

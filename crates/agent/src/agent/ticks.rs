@@ -8,9 +8,9 @@ use crate::cx::state_file::StateFiles;
 use crate::features::cluster::LifecycleState;
 use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
 use crate::io::Outbox;
-use crate::model::contact::{Contact, StaleReason};
 use crate::records;
 use villein_core::time::{Instant, earliest};
+use villein_model::contact::{Contact, StaleReason};
 
 /// State that crosses between features, as it was last passed on.
 #[derive(Clone, Copy, Debug, Default)]

@@ -3,11 +3,11 @@
 use super::Agent;
 use crate::features::{duties, store};
 use crate::io::Outbox;
-use crate::model::voters::Voters;
-use crate::text::escape;
 use std::net::SocketAddr;
 use villein_core::note::Level;
 use villein_core::store::{Body, Envelope};
+use villein_model::text::escape;
+use villein_model::voters::Voters;
 
 impl Agent {
     /// Gives the store an input, after what it must know of other features.

@@ -5,13 +5,13 @@
 //! everything, because a cluster key is enough to run commands on other hosts.
 
 use super::rpc::equal_in_constant_time;
-use crate::config::entry::kv_token::KvToken;
-use crate::config::{Changes, Settings};
-use crate::model::account::Account;
-use crate::model::kv::{is_below, trees_overlap};
-use crate::text::escape;
+use villein_config::entry::kv_token::KvToken;
+use villein_config::{Changes, Settings};
 use villein_core::store::kv::{self, Change, Op, Query, Scope, Verb};
 use villein_core::text::Text;
+use villein_model::account::Account;
+use villein_model::kv::{is_below, trees_overlap};
+use villein_model::text::escape;
 use villein_rpc::Request;
 
 /// Permission that a request needs.

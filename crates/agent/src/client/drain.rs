@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::drain::{DrainReason, INSTANCE_MARK};
-use crate::model::out_of_service::OutOfService;
-use crate::model::problem::{Code, listed};
-use crate::model::remedy;
-use crate::model::service::{Instance, ServiceName};
+use villein_model::drain::{DrainReason, INSTANCE_MARK};
+use villein_model::out_of_service::OutOfService;
+use villein_model::problem::{Code, listed};
+use villein_model::remedy;
+use villein_model::service::{Instance, ServiceName};
 use villein_rpc::drain::{AwaitDrain, DrainWithReason, NEEDS_VOTE, unasked};
 use villein_rpc::request::{Drain, DrainService};
 use villein_rpc::response::{Duties, Finding, Stats, Status};
@@ -400,8 +400,8 @@ mod tests {
 
     #[test]
     fn only_the_last_healthy_instance_is_worth_a_warning() {
-        use crate::model::service::{SERVICES, Service, Services, State, write};
         use villein_core::catalog::Lists;
+        use villein_model::service::{SERVICES, Service, Services, State, write};
         let member = |name: &str, services: &[(&str, State)]| {
             let service = |&(name, state): &(&str, State)| Service {
                 name: name.to_owned(),

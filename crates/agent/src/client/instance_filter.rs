@@ -1,8 +1,8 @@
 //! Selects instances by host, tag and health, for `villein services`.
 
-use crate::model::filter::Filter;
-use crate::model::service::{Health, Instance};
 use villein_core::text::Text;
+use villein_model::filter::Filter;
+use villein_model::service::{Health, Instance};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::TextMap;
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::service::endpoint::{self, Endpoint};
-use crate::model::service::{Instance, SERVICES, Service, ServiceName, Services, State, write};
 use villein_core::catalog::{self, List, Lists};
 use villein_core::text::Text;
+use villein_model::service::endpoint::{self, Endpoint};
+use villein_model::service::{Instance, SERVICES, Service, ServiceName, Services, State, write};
 use villein_rpc::instances::Listed;
 use villein_rpc::response::Member;
 
@@ -88,7 +88,10 @@ mod tests {
 
     #[test]
     fn instance_lists_survive_the_rpc_round_trip() {
-        let own = endpoint::tests::lists(&[("a", "+web:x:1 !web:y:2:fd00::1 -db:z:3"), ("b", "?web:x:4")]);
+        let own = villein_model::service::testing::lists(&[
+            ("a", "+web:x:1 !web:y:2:fd00::1 -db:z:3"),
+            ("b", "?web:x:4"),
+        ]);
         let all =
             |lists: &Lists| lists.iter().map(|(host, list)| (host.clone(), list.clone())).collect::<Vec<_>>();
         assert_eq!(all(&lists(&reply(&own, &[]))), all(&own));

@@ -6,16 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Cx;
-use crate::limits::PLAIN_WRITE_MEMORY;
-use crate::model::encryption::{Fault, KeyFault, Mode, has_header};
-use crate::model::kv::is_below;
-use crate::model::marker::Marker;
-use crate::model::presence::Presence;
 use villein_core::Node;
 use villein_core::catalog::Lists;
 use villein_core::store::kv::{Op, Verb};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::encryption::{Fault, KeyFault, Mode, has_header};
+use villein_model::kv::is_below;
+use villein_model::limits::PLAIN_WRITE_MEMORY;
+use villein_model::marker::Marker;
+use villein_model::presence::Presence;
 
 /// The announcements by prefix, so that a write does not visit the lists of all hosts.
 #[derive(Debug, Default)]

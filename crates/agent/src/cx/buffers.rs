@@ -4,12 +4,12 @@
 //! share counts once for each account.
 
 use super::request::{KvAnswer, KvFailure};
-use crate::io::Conn;
-use crate::limits::ACCOUNT_BUFFERS;
-use crate::model::account::{Account, Ledger};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use villein_core::store::kv::{Error, Found, Limit};
+use villein_model::account::{Account, Ledger};
+use villein_model::io::Conn;
+use villein_model::limits::ACCOUNT_BUFFERS;
 
 #[derive(Debug, Default)]
 pub(crate) struct Buffers {

@@ -11,19 +11,10 @@ use super::ids::CallOwner;
 use super::request::{
     InstanceChange, KvAnswer, KvAsk, KvClient, Maintenance, Request, RequestId, RequestKind, Response,
 };
-use crate::config::entry::check::CheckRule;
-use crate::config::entry::service::ServiceRule;
-use crate::config::generation::Generation;
-use crate::config::lists::Verdict;
-use crate::io::ConfigFile;
-use crate::io::Conn;
-use crate::io::preflight::Preflight;
-use crate::model::drain::Removal;
-use crate::model::marker::Marker;
-use crate::model::service::check_state::CheckState;
-use crate::model::shutdown::Departure;
-use crate::model::tags::TagChange;
-use crate::model::voters::Voters;
+use villein_config::entry::check::CheckRule;
+use villein_config::entry::service::ServiceRule;
+use villein_config::generation::Generation;
+use villein_config::lists::Verdict;
 use villein_core::catalog::List;
 use villein_core::command::{Command, Reply};
 use villein_core::crypto::Keyring;
@@ -31,6 +22,14 @@ use villein_core::io::StreamId;
 use villein_core::lease::WantId;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::drain::Removal;
+use villein_model::io::preflight::Preflight;
+use villein_model::io::{ConfigFile, Conn};
+use villein_model::marker::Marker;
+use villein_model::service::check_state::CheckState;
+use villein_model::shutdown::Departure;
+use villein_model::tags::TagChange;
+use villein_model::voters::Voters;
 
 /// Something that the agent does on behalf of a feature, an operation or a client.
 #[derive(Debug)]

@@ -7,8 +7,6 @@
 use super::Cx;
 use super::effect::{Effect, ReplyTo};
 use super::ids::FanOutOwner;
-use crate::limits::{FAN_OUT_CALLS, FAN_OUT_PAUSE, FAN_OUT_ROUND_TRIPS, FAN_OUT_TIME, FAN_OUTS};
-use crate::model::peer::PeerMessage;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
@@ -18,6 +16,8 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::limits::{FAN_OUT_CALLS, FAN_OUT_PAUSE, FAN_OUT_ROUND_TRIPS, FAN_OUT_TIME, FAN_OUTS};
+use villein_model::peer::PeerMessage;
 
 /// The answer of each member by its name.
 pub(crate) type Answers = BTreeMap<Text, Result<Box<[u8]>, NoAnswer>>;
@@ -260,8 +260,9 @@ fn end(mut fan_out: FanOut, cx: &mut Cx<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cx::testing::{TestCx, config};
+    use crate::cx::testing::TestCx;
     use std::collections::BTreeMap;
+    use villein_config::testing::config;
     use villein_core::command::CommandError;
     use villein_core::time::Duration;
 

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use super::refusals::Refusals;
-use crate::limits::{FAULT_MEMORY, PROBLEM_TEXT, SNAPSHOT_FAULT_MEMORY};
-use crate::text::escape;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{FAULT_MEMORY, PROBLEM_TEXT, SNAPSHOT_FAULT_MEMORY};
+use villein_model::text::escape;
 
 /// A file that has its own code for writing. [`super::state_file`] tracks the failures of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -143,9 +143,10 @@ impl FileStamps {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cx::testing::{TestCx, config};
+    use crate::cx::testing::TestCx;
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
+    use villein_config::testing::config;
 
     const FILE: FileKey = FileKey(1);
 

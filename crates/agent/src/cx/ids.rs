@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use crate::io::render::RenderId;
-use crate::io::{ChildId, FileId};
 use villein_core::io::StreamId;
+use villein_model::io::{ChildId, FileId};
 
 /// Part that starts children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,15 +7,16 @@
 //! Invariant: a line gets one number, stays at least among the last [`LOG_LINES`], and contains no control character
 //! that its writer did not intend.
 
-use crate::config::{Facility, LogFormat, Settings};
 use crate::cx::throttle::{Bursts, Hidden, Repeats, Speaker};
-use crate::io::{Clock, Outbox, Sink};
-use crate::limits::{LOG_BACKLOG, LOG_LINE_BYTES, LOG_LINES};
-use crate::model::join_token::JoinToken;
-use crate::text::time::{TIME, local, time_text, with_offset};
+use crate::io::Outbox;
 use std::collections::VecDeque;
+use villein_config::{Facility, LogFormat, Settings};
 use villein_core::note::Level;
 use villein_core::time::{Instant, earliest};
+use villein_model::io::{Clock, Sink};
+use villein_model::join_token::JoinToken;
+use villein_model::limits::{LOG_BACKLOG, LOG_LINE_BYTES, LOG_LINES};
+use villein_model::text::time::{TIME, local, time_text, with_offset};
 
 /// Line of the log.
 #[derive(Debug)]
@@ -323,12 +324,12 @@ pub(crate) fn level_named(name: &str) -> Option<Level> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Machine;
     use crate::io::Action;
-    use crate::limits::{BURST_LINES, LOSS_INTERVAL};
     use std::net::{IpAddr, Ipv4Addr};
+    use villein_config::Machine;
     use villein_core::config::Config as NodeConfig;
     use villein_core::member::WireAddr;
+    use villein_model::limits::{BURST_LINES, LOSS_INTERVAL};
 
     fn clock(unix_seconds: i64, offset_seconds: i32) -> Clock {
         Clock { now: Instant::ORIGIN, unix_seconds, offset_seconds }

@@ -1,8 +1,8 @@
 //! All members as records, which files and responses share, and the number by which a response tells that it is outdated.
 
-use crate::model::records;
 use std::sync::Arc;
 use villein_core::Node;
+use villein_model::records;
 use villein_rpc::response::Member;
 
 #[derive(Debug, Default)]

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 
 use super::Cx;
-use crate::limits::{PROBLEM_TEXT, REFUSAL_MEMORY, REFUSALS, REFUSALS_LOGGED};
-use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_model::limits::{PROBLEM_TEXT, REFUSAL_MEMORY, REFUSALS, REFUSALS_LOGGED};
+use villein_model::text::escape;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Debug, Default)]

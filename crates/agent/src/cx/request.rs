@@ -5,15 +5,15 @@
 
 use super::Cx;
 use super::announced_prefixes::AnnouncedPrefixes;
-use crate::io::Conn;
-use crate::model::account::Account;
-use crate::model::drain::{DrainKind, DrainReason};
-use crate::model::encryption::{KeyFault, Mode};
-use crate::model::service::consul_check::{ConsulCheck, Heartbeat};
 use std::sync::Arc;
 use villein_core::io::StreamId;
 use villein_core::store::kv;
 use villein_core::text::Text;
+use villein_model::account::Account;
+use villein_model::drain::{DrainKind, DrainReason};
+use villein_model::encryption::{KeyFault, Mode};
+use villein_model::io::Conn;
+use villein_model::service::consul_check::{ConsulCheck, Heartbeat};
 use villein_rpc::instances::Register;
 use villein_rpc::response::{ExecRecord, LeaseRecord, Status};
 use villein_rpc::{Reply, Request as RpcRequest};

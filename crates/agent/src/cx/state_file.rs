@@ -6,14 +6,15 @@
 
 use super::Cx;
 use super::ids::FileOwner;
-use crate::config::{HEALTH_EXTENSION, Settings, UNJOINED_EXTENSION};
-use crate::io::{Contents, FileContents, FileId, FileOp, Tail};
-use crate::limits::{APPENDED_BYTES, RECORDS_WRITE_RATE, WRITABLE_RETRY};
-use crate::text::escape;
+use crate::io::Tail;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use villein_config::{HEALTH_EXTENSION, Settings, UNJOINED_EXTENSION};
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{Contents, FileContents, FileId, FileOp};
+use villein_model::limits::{APPENDED_BYTES, RECORDS_WRITE_RATE, WRITABLE_RETRY};
+use villein_model::text::escape;
 use xxhash_rust::xxh64::xxh64;
 
 /// A file in which the agent stores state for its next run.
@@ -404,8 +405,9 @@ fn hash(contents: Option<&[u8]>) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cx::testing::{TestCx, config};
+    use crate::cx::testing::TestCx;
     use crate::io::Action;
+    use villein_config::testing::config;
 
     const FILE: StateFile = StateFile::Members;
     const OK: &Result<Option<FileContents>, &str> = &Ok(None);

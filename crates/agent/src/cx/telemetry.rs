@@ -6,16 +6,17 @@
 //!
 //! Invariant: the kept intervals, the names in one interval and the bytes that wait for a sink are bounded.
 
-use crate::config::Settings;
-use crate::io::{Clock, Outbox, Sink, StoreOp};
-use crate::limits::{METRIC_INTERVALS, METRIC_NAMES, METRIC_PACKET_BYTES};
-use crate::text::escape;
-use crate::text::time::local;
+use crate::io::Outbox;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
+use villein_config::Settings;
 use villein_core::metric::{Kind, Metric, Tally};
 use villein_core::time::{Duration, Instant};
 use villein_core::{Node, Stats};
+use villein_model::io::{Clock, Sink, StoreOp};
+use villein_model::limits::{METRIC_INTERVALS, METRIC_NAMES, METRIC_PACKET_BYTES};
+use villein_model::text::escape;
+use villein_model::text::time::local;
 
 /// First part of every name.
 const PREFIX: &str = "serf-agent";

@@ -13,21 +13,17 @@ use super::member_cache::MemberCache;
 use super::request::{RequestId, Response};
 use super::state_file::StateFiles;
 use super::telemetry::Telemetry;
-use crate::config::decoder::decode;
-use crate::config::entry::{check, entries, service};
-use crate::config::{Dynamic, File, HostFacts, Machine, Settings};
-use crate::io::{Action, ChildId, Clock, Conn, Outbox, Spawn};
-use crate::model::leaders::Leaders;
-use crate::model::service::Services;
-use crate::model::voters::Voters;
+use crate::io::{Action, Outbox};
 use std::collections::VecDeque;
-use std::net::{IpAddr, Ipv4Addr};
+use villein_config::Settings;
 use villein_core::Node;
 use villein_core::catalog::Lists;
-use villein_core::config::Config as NodeConfig;
-use villein_core::member::WireAddr;
 use villein_core::snapshot::Restored;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{ChildId, Clock, Conn, Spawn};
+use villein_model::leaders::Leaders;
+use villein_model::service::Services;
+use villein_model::voters::Voters;
 
 /// The request of a client.
 pub(crate) const CLIENT: RequestId = RequestId { conn: Conn::Rpc(1), seq: 1 };
@@ -53,21 +49,6 @@ pub(crate) struct TestCx {
     ids: Ids,
     log: Log,
     telemetry: Telemetry,
-}
-
-/// Default settings of a node `n` on 127.0.0.1.
-pub(crate) fn config() -> Settings {
-    let addr = WireAddr::from_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
-    let machine = Machine { os: "linux".to_owned(), arch: "amd64".to_owned(), cpu_count: 2, pid: 7 };
-    Settings::new(NodeConfig::new("n".into(), addr, 7946), machine)
-}
-
-/// The settings of that node with this file. The keys of the node itself have no effect.
-pub(crate) fn configured(file: File) -> Settings {
-    let Settings { node, machine, .. } = config();
-    let facts = HostFacts::new((node.addr.ip(), node.port).into(), machine);
-    let file = File { node_name: Some(node.name.clone()), ..file };
-    Settings { node, ..Settings::parse(&file, facts).expect("the values are valid") }
 }
 
 impl TestCx {
@@ -168,23 +149,5 @@ impl TestCx {
             |effect| if let Effect::Respond(CLIENT, response) = effect { Some(response) } else { None },
         )
         .collect()
-    }
-}
-
-impl Settings {
-    /// Changes some of the settings that a reload replaces.
-    pub(crate) fn with(mut self, change: impl FnOnce(&mut Dynamic)) -> Settings {
-        change(&mut self.dynamic);
-        self
-    }
-
-    /// The same as [`configured`], for the text of a file. Invalid services and checks are left out.
-    pub(crate) fn of_json(json: &str) -> Settings {
-        let mut file = decode(json.as_bytes()).expect("the configuration is valid").file;
-        let (services, checks) = (std::mem::take(&mut file.services), std::mem::take(&mut file.checks));
-        let mut settings = configured(file);
-        settings.dynamic.services = entries(&services, service::parse).parsed;
-        settings.dynamic.checks = entries(&checks, check::parse).parsed;
-        settings
     }
 }

@@ -19,9 +19,9 @@ pub(crate) mod health;
 pub mod instances;
 pub(crate) mod store;
 
-use crate::config::Settings;
 use crate::cx::Cx;
 
+use villein_config::Settings;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::{Instant, earliest};
 

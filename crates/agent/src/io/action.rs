@@ -4,19 +4,19 @@
 
 #[cfg(doc)]
 use super::Input;
-use super::ownership::Ownership;
-use super::preflight::{PreflightRequest, ReviewRequest};
 use super::render::{RenderId, RenderJob};
-use super::secret_files::SecretFiles;
-use super::tls::TlsFiles;
-use super::{
-    ChildId, Conn, ConnOp, Contents, FileContents, FileId, FileOp, KeepOp, Kill, Lookup, Probe, Process,
-    Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp, UrlProbe, raw,
-};
 use serde::{Deserialize, Serialize, Serializer};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use villein_core::time::Duration;
+use villein_model::io::ownership::Ownership;
+use villein_model::io::preflight::{PreflightRequest, ReviewRequest};
+use villein_model::io::secret_files::SecretFiles;
+use villein_model::io::tls::TlsFiles;
+use villein_model::io::{
+    ChildId, Conn, ConnOp, Contents, FileContents, FileId, FileOp, KeepOp, Kill, Lookup, Probe, Process,
+    Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp, UrlProbe, raw,
+};
 
 /// Action that the driver performs for the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]

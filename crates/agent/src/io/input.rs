@@ -3,22 +3,23 @@
 //! Recordings identify variants and fields by their names. So after a release, a renamed one keeps its old name with
 //! `#[serde(alias)]`, and a new field needs `#[serde(default)]`.
 
-use super::mounts::FoundMounts;
-use super::preflight::{Preflight, Review, StoredRefusal};
-use super::processes::Observation;
-use super::render::{RenderId, RenderOutput};
-use super::secret_files::InspectedFiles;
-use super::tls::{TlsOutcome, Validity};
 #[cfg(doc)]
-use super::{Action, KeepOp};
-use super::{
-    Aliases, ChildId, ChildStatus, ConfigFile, Conn, ConnEvent, FileContents, FileId, Printed, ProcessEnv,
-    ResolveId, SaveId, Signal, Sink, Socket, SyncTarget, raw,
-};
+use super::Action;
+use super::SyncTarget;
+use super::render::{RenderId, RenderOutput};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::time::Duration;
+use villein_model::io::mounts::FoundMounts;
+use villein_model::io::preflight::{Preflight, Review, StoredRefusal};
+use villein_model::io::processes::Observation;
+use villein_model::io::secret_files::InspectedFiles;
+use villein_model::io::tls::{TlsOutcome, Validity};
+use villein_model::io::{
+    Aliases, ChildId, ChildStatus, ConfigFile, Conn, ConnEvent, FileContents, FileId, Printed, ProcessEnv,
+    ResolveId, SaveId, Signal, Sink, Socket, raw,
+};
 
 /// Event that the driver reports to the agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -67,7 +68,7 @@ pub enum Input<'a> {
         id: ChildId,
         /// How it ended.
         status: ChildStatus,
-        /// The last bytes that the child wrote to stdout and stderr, at most [`CHILD_OUTPUT`](crate::io::CHILD_OUTPUT) of them.
+        /// The last bytes that the child wrote to stdout and stderr, at most [`CHILD_OUTPUT`](villein_model::io::CHILD_OUTPUT) of them.
         #[serde(serialize_with = "raw")]
         output: &'a [u8],
         /// Number of all bytes that the child wrote.
@@ -118,7 +119,7 @@ pub enum Input<'a> {
     ChildOutput {
         /// The child.
         id: ChildId,
-        /// The first bytes, at most [`CHILD_BEGINNING`](crate::io::CHILD_BEGINNING) of them.
+        /// The first bytes, at most [`CHILD_BEGINNING`](villein_model::io::CHILD_BEGINNING) of them.
         #[serde(serialize_with = "raw")]
         beginning: &'a [u8],
     },
@@ -158,7 +159,7 @@ pub enum Input<'a> {
         /// The address.
         by: SocketAddr,
     },
-    /// Time by which `CLOCK_BOOTTIME` is ahead of [`Clock::now`](crate::io::Clock::now). Comes after the start, and again whenever the machine has
+    /// Time by which `CLOCK_BOOTTIME` is ahead of [`Clock::now`](villein_model::io::Clock::now). Comes after the start, and again whenever the machine has
     /// slept, before any other input.
     Boottime {
         /// The difference.
@@ -173,7 +174,7 @@ pub enum Input<'a> {
     },
     /// Process environment. It comes before [`Started`](Input::Started).
     ProcessEnv(ProcessEnv),
-    /// [Warnings](crate::config::lint) about the settings, a line each. If there are any, they follow
+    /// [Warnings](villein_config::lint) about the settings, a line each. If there are any, they follow
     /// [`Started`](Input::Started) or [`ConfigRead`](Input::ConfigRead).
     ConfigWarnings(Vec<String>),
     /// A port for HTTP or DNS is taken, or the agent has got it after all.

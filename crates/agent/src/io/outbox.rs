@@ -1,18 +1,18 @@
 //! Actions that one input causes, in order. Their bytes are in one buffer, which is reused.
 
-use super::ownership::Ownership;
 use super::render::{RenderId, RenderJob};
-use super::secret_files::SecretFiles;
 use super::{Action, SyncTarget, Tail};
-use super::{
-    ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, OwnedFileOp, Probe, Process,
-    Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp,
-};
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::PathBuf;
 use villein_core::time::Duration;
+use villein_model::io::ownership::Ownership;
+use villein_model::io::secret_files::SecretFiles;
+use villein_model::io::{
+    ChildId, Conn, ConnOp, Contents, FileId, FileOp, KeepOp, Kill, Lookup, OwnedFileOp, Probe, Process,
+    Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StoreOp,
+};
 
 /// List of actions, with the buffer for their bytes.
 #[derive(Default)]
@@ -53,17 +53,17 @@ enum Entry {
     Render(RenderId, RenderJob),
     StartReplica(PathBuf),
     ListDirectory(PathBuf),
-    LoadTls(Box<super::tls::TlsFiles>),
+    LoadTls(Box<villein_model::io::tls::TlsFiles>),
     FindExposed(Box<SecretFiles>),
-    Preflight(Box<super::preflight::PreflightRequest>),
-    Review(Box<super::preflight::ReviewRequest>),
+    Preflight(Box<villein_model::io::preflight::PreflightRequest>),
+    Review(Box<villein_model::io::preflight::ReviewRequest>),
     AppendFile(FileId, PathBuf, Box<Tail>),
     FileAs(FileId, PathBuf, Box<(OwnedFileOp, Ownership)>),
     FindMounts(Vec<Vec<u8>>),
     Observe(u64, Vec<Vec<u8>>),
     OverwriteFile(FileId, PathBuf, Box<super::Overwrite>),
     WriteReplica(Vec<u8>),
-    ProbeUrl(ChildId, Box<super::UrlProbe>),
+    ProbeUrl(ChildId, Box<villein_model::io::UrlProbe>),
 }
 
 impl Outbox {
@@ -269,7 +269,7 @@ impl Outbox {
         self.entries.push(Entry::Plain(Action::ProbeAccepts { id, addr, longest }));
     }
 
-    pub(crate) fn probe_url(&mut self, id: ChildId, probe: super::UrlProbe) {
+    pub(crate) fn probe_url(&mut self, id: ChildId, probe: villein_model::io::UrlProbe) {
         self.entries.push(Entry::ProbeUrl(id, probe.into()));
     }
 
@@ -305,11 +305,11 @@ impl Outbox {
         self.entries.push(Entry::AppendFile(id, path, tail.into()));
     }
 
-    pub(crate) fn preflight(&mut self, request: super::preflight::PreflightRequest) {
+    pub(crate) fn preflight(&mut self, request: villein_model::io::preflight::PreflightRequest) {
         self.entries.push(Entry::Preflight(request.into()));
     }
 
-    pub(crate) fn review(&mut self, request: super::preflight::ReviewRequest) {
+    pub(crate) fn review(&mut self, request: villein_model::io::preflight::ReviewRequest) {
         self.entries.push(Entry::Review(request.into()));
     }
 
@@ -317,7 +317,7 @@ impl Outbox {
         self.entries.push(Entry::FindExposed(files.into()));
     }
 
-    pub(crate) fn load_tls(&mut self, files: super::tls::TlsFiles) {
+    pub(crate) fn load_tls(&mut self, files: villein_model::io::tls::TlsFiles) {
         self.entries.push(Entry::LoadTls(files.into()));
     }
 

@@ -4,20 +4,20 @@
 //! prepared or cached, so an agent that is never asked only keeps the text of those files. Invariant: where a command, a state
 //! file or the cluster can override a setting, the value is read from the part of the agent that uses it.
 
-use crate::config::listing::leaves::{self, HIDDEN};
-use crate::config::listing::{Listing, Row, Source};
-use crate::config::merge::merge;
-use crate::config::raw::find_setting;
-use crate::config::reload::{Reloader, Unapplied};
-use crate::config::{File, Settings, values};
 use crate::cx::Cx;
 use crate::cx::log::level_name;
 use crate::cx::request::{RequestId, Response};
-use crate::model::tags::is_reserved;
 use crate::records::View;
 use serde_json::Value;
 use std::path::Path;
+use villein_config::listing::leaves::{self, HIDDEN};
+use villein_config::listing::{Listing, Row, Source};
+use villein_config::merge::merge;
+use villein_config::raw::find_setting;
+use villein_config::reload::{Reloader, Unapplied};
+use villein_config::{File, Settings, values};
 use villein_core::crypto::Keyring;
+use villein_model::tags::is_reserved;
 use villein_rpc::Reply;
 use villein_rpc::config::Configuration;
 

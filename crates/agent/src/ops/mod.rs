@@ -24,12 +24,9 @@ use self::reload::Reloads;
 use self::security::Security;
 use self::status::StatusCollector;
 use self::why::Why;
-use crate::config::{Settings, Sources};
 use crate::cx::Cx;
 use crate::cx::state_file::StateFile;
 use crate::features::Features;
-use crate::io::Clock;
-use crate::model::service::changes::Change;
 use crate::records::Input;
 use crate::records::backends::Backends;
 use crate::records::catalog_file::CatalogFile;
@@ -45,7 +42,10 @@ use crate::records::queued_departures::QueuedDepartures;
 use crate::records::service_events::ServiceEvents;
 use crate::records::sites::Sites;
 use crate::records::stored_changes::StoredChanges;
+use villein_config::{Settings, Sources};
 use villein_core::time::{Instant, earliest};
+use villein_model::io::Clock;
+use villein_model::service::changes::Change;
 
 /// All operations and records.
 #[derive(Debug)]

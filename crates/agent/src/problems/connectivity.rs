@@ -4,15 +4,15 @@ use super::reports::gathered::Gathered;
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::features::cluster::{JoinFailure, JoinFailureKind};
-use crate::limits::FIRST_CONTACT;
-use crate::model::contact::{ConnectFailure, StaleReason, missing_members};
-use crate::model::presence::Presence;
-use crate::model::problem::{Code, Placed, Problem, Severity, kind, listed};
-use crate::model::remedy::{self, Remedy};
 use crate::records::View;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Status;
 use villein_core::text::Text;
+use villein_model::contact::{ConnectFailure, StaleReason, missing_members};
+use villein_model::limits::FIRST_CONTACT;
+use villein_model::presence::Presence;
+use villein_model::problem::{Code, Placed, Problem, Severity, kind, listed};
+use villein_model::remedy::{self, Remedy};
 
 /// Most hosts that a remedy names in one command.
 const NAMED_HOSTS: usize = 8;

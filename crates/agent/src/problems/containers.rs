@@ -2,10 +2,10 @@
 
 use crate::cx::Cx;
 use crate::features::instances::docker::Note;
-use crate::limits::CRASH_LOOP;
-use crate::model::problem::{Code, Problem, Severity};
-use crate::model::remedy;
-use crate::text::escape;
+use villein_model::limits::CRASH_LOOP;
+use villein_model::problem::{Code, Problem, Severity};
+use villein_model::remedy;
+use villein_model::text::escape;
 
 /// `name` is escaped already.
 pub(super) fn of_container(name: &str, note: &Note, cx: &Cx<'_>) -> Problem {

@@ -2,17 +2,17 @@
 
 use crate::cx::Cx;
 use crate::features::duties::Summary;
-use crate::limits::{DUTY_FLAPPING, DUTY_VACANT, FIRST_CONTACT, WHY_DAY};
-use crate::model::floating::mac_text;
-use crate::model::presence::Presence;
-use crate::model::problem::{Age, Code, Placed, Problem, Severity, listed};
-use crate::model::remedy;
-use crate::model::status_items::item;
 use crate::records::View;
 use crate::records::history::ChangeKind;
-use crate::text::time::span;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::floating::mac_text;
+use villein_model::limits::{DUTY_FLAPPING, DUTY_VACANT, FIRST_CONTACT, WHY_DAY};
+use villein_model::presence::Presence;
+use villein_model::problem::{Age, Code, Placed, Problem, Severity, listed};
+use villein_model::remedy;
+use villein_model::status_items::item;
+use villein_model::text::time::span;
 use villein_rpc::response::{Duty, StatusItem, VoterState};
 
 pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {

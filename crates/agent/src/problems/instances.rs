@@ -7,16 +7,16 @@ use crate::cx::Cx;
 use crate::cx::faults::PartialFilter;
 use crate::cx::refusals::Refusal;
 use crate::features::instances::{Replacement, ReplacementCause, Report};
-use crate::limits::{
-    DROPPED_MEMORY, PARTIAL_FILTER_MEMORY, READER_MISSING, REPLACED_MEMORY, UNCHECKED_SESSION_MEMORY,
-};
-use crate::model::problem::{Age, Code, Problem, listed};
-use crate::model::remedy::{self, Remedy};
-use crate::model::service::ServiceName;
-use crate::model::service::endpoint::{cluster_limit, host_limit};
-use crate::text::escape;
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
+use villein_model::limits::{
+    DROPPED_MEMORY, PARTIAL_FILTER_MEMORY, READER_MISSING, REPLACED_MEMORY, UNCHECKED_SESSION_MEMORY,
+};
+use villein_model::problem::{Age, Code, Problem, listed};
+use villein_model::remedy::{self, Remedy};
+use villein_model::service::ServiceName;
+use villein_model::service::endpoint::{cluster_limit, host_limit};
+use villein_model::text::escape;
 
 /// The problems of this host.
 pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {

@@ -4,14 +4,14 @@
 //! Invariant: a host that is no member cannot raise a problem in a cluster.
 
 use crate::cx::Cx;
-use crate::limits::PROBLEM_NAMES;
-use crate::model::presence::Presence;
-use crate::model::problem::{Code, Dependency, Placed, Problem, Severity};
-use crate::model::remedy::{self, argument};
-use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::member::MemberHead;
+use villein_model::limits::PROBLEM_NAMES;
+use villein_model::presence::Presence;
+use villein_model::problem::{Code, Dependency, Placed, Problem, Severity};
+use villein_model::remedy::{self, argument};
+use villein_model::text::escape;
 
 /// What the cluster says of such a member.
 pub(crate) const RUNS_WITHOUT_KEY: &str =

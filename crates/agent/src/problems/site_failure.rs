@@ -3,10 +3,10 @@
 //! A driver reports the failure of a probe only as text, so its kind is read from that, here and nowhere else.
 //! Invariant: the kind decides nothing but the remedy, and an unknown text gets the general one.
 
-use crate::config::entry::check::{CheckRule, Method};
-use crate::io::http_response::{COMPRESSED, LACKING_END, LACKING_START, REDIRECTS_TO};
-use crate::io::probe::PROBE_REFUSED;
-use crate::model::remedy::{self, Remedy};
+use villein_config::entry::check::{CheckRule, Method};
+use villein_model::io::http_response::{COMPRESSED, LACKING_END, LACKING_START, REDIRECTS_TO};
+use villein_model::io::probe::PROBE_REFUSED;
+use villein_model::remedy::{self, Remedy};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Failure<'a> {
@@ -83,10 +83,10 @@ fn status_in(why: &str) -> Option<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::decoder::decode;
-    use crate::config::entry::site_check;
-    use crate::io::http_response::{ResponseReader, redirect_note};
     use proptest::prelude::*;
+    use villein_config::decoder::decode;
+    use villein_config::entry::site_check;
+    use villein_model::io::http_response::{ResponseReader, redirect_note};
 
     fn rule() -> CheckRule {
         let file = decode(br#"{"site_checks": [{"name": "www", "check": "http://www.example/"}]}"#);

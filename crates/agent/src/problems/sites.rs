@@ -7,19 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::reports::gathered::Gathered;
 use super::site_failure;
-use crate::config::entry::check::Method;
 use crate::cx::Cx;
-use crate::limits::{CHECK_FLAPPING, SITE_CHECKS, SITE_HOSTS};
-use crate::model::peer::HostReport;
-use crate::model::problem::{Age, Code, Dependency, Placed, Problem, Severity, listed};
-use crate::model::remedy::{self, Remedy};
-use crate::model::site_result::{SiteRequest, SiteResult};
-use crate::model::status_items::item;
 use crate::records::View;
 use crate::records::sites::{Site, Verdict, serving_member};
-use crate::text::escape;
+use villein_config::entry::check::Method;
 use villein_core::member::Member;
 use villein_core::text::Text;
+use villein_model::limits::{CHECK_FLAPPING, SITE_CHECKS, SITE_HOSTS};
+use villein_model::peer::HostReport;
+use villein_model::problem::{Age, Code, Dependency, Placed, Problem, Severity, listed};
+use villein_model::remedy::{self, Remedy};
+use villein_model::site_result::{SiteRequest, SiteResult};
+use villein_model::status_items::item;
+use villein_model::text::escape;
 use villein_rpc::response::StatusItem;
 
 /// Whether each request passes for all hosts that send it.

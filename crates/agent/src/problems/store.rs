@@ -3,17 +3,17 @@
 use super::reports::gathered::Gathered;
 use crate::cx::Cx;
 use crate::features::store::Obstacle;
-use crate::limits::VOTER_CHANGE;
-use crate::model::kv::describe;
-use crate::model::presence::Presence;
-use crate::model::problem::{Age, Code, Placed, Problem, listed};
-use crate::model::remedy;
-use crate::model::status_items::item;
 use crate::records::View;
-use crate::text::time::span;
 use villein_core::store::{Leadership, Link, Observation, Phase};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::kv::describe;
+use villein_model::limits::VOTER_CHANGE;
+use villein_model::presence::Presence;
+use villein_model::problem::{Age, Code, Placed, Problem, listed};
+use villein_model::remedy;
+use villein_model::status_items::item;
+use villein_model::text::time::span;
 use villein_rpc::response::StatusItem;
 use villein_rpc::voters::{VoterInfo, Voters};
 

@@ -1,18 +1,18 @@
 //! Problems of the voter list and of the store that decides it.
 
 use crate::cx::Cx;
-use crate::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL, STORE_UNOWNED};
-use crate::model::contact::StaleReason;
-use crate::model::kv::{refuses_tokens, shares};
-use crate::model::problem::{Age, Code, Dependency, Placed, Problem, Severity, listed};
-use crate::model::remedy::{self, Remedy};
-use crate::model::voters::describe_unowned;
 use crate::records::View;
-use crate::text::time::span;
 use villein_core::gotext::duration;
 use villein_core::store::{Divergence, Link, Phase, are_related};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::contact::StaleReason;
+use villein_model::kv::{refuses_tokens, shares};
+use villein_model::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL, STORE_UNOWNED};
+use villein_model::problem::{Age, Code, Dependency, Placed, Problem, Severity, listed};
+use villein_model::remedy::{self, Remedy};
+use villein_model::text::time::span;
+use villein_model::voters::describe_unowned;
 use villein_rpc::response::VoterState;
 
 /// What this host can see by itself.

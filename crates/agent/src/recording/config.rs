@@ -2,16 +2,16 @@
 //!
 //! Settings are stored by their keys, and only if they are set. Invariant: only [`RecordedConfig`] exposes secrets to serde.
 
-use crate::config::enrollment::Enrollment;
-use crate::config::entry::handler::HandlerSpec;
-use crate::config::raw::{Record, Slot};
-use crate::config::setup::Setup;
-use crate::config::{HostFacts, Sources};
-use crate::io::ConfigFile;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
+use villein_config::enrollment::Enrollment;
+use villein_config::entry::handler::HandlerSpec;
+use villein_config::raw::{Record, Slot};
+use villein_config::setup::Setup;
+use villein_config::{HostFacts, Sources};
 use villein_core::text::{Secret, Text};
+use villein_model::io::ConfigFile;
 
 /// The arguments of [`Setup::new`], as a recording holds them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -163,9 +163,9 @@ fn put_records<R: Record>(place: &mut Vec<R>, records: Vec<Values>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::enrollment::{KeyringOrigin, NewKey};
-    use crate::config::{Family, File, Machine, ServiceManager};
     use std::net::SocketAddr;
+    use villein_config::enrollment::{KeyringOrigin, NewKey};
+    use villein_config::{Family, File, Machine, ServiceManager};
     use villein_core::crypto::{Key, Keyring};
     use villein_core::note::Level;
     use villein_core::time::Duration;

@@ -19,9 +19,9 @@ pub use self::config::RecordedConfig;
 pub use self::reader::{Ending, Entry, Reader};
 pub use self::scribe::Scribe;
 
-use crate::io::{Clock, raw};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use villein_model::io::{Clock, raw};
 
 /// First bytes of a new recording, readable for a person who opens the file.
 pub const MAGIC: &[u8] = b"villein recording 2\n";

@@ -1,8 +1,9 @@
 //! Reads a recording of any format into today's types.
 
 use super::{End, Event, Format, Frame, HEAD, Header, MAGIC, SIGNATURE, format_1};
-use crate::io::{Clock, Input};
+use crate::io::Input;
 use villein_core::time::Instant;
+use villein_model::io::Clock;
 
 /// Reads the frames of a recording.
 #[derive(Clone, Debug)]

@@ -2,8 +2,9 @@
 
 use super::digest::Digest;
 use super::{End, Event, Frame, HEAD, Header, MAGIC};
-use crate::io::{Clock, Input, Outbox};
+use crate::io::{Input, Outbox};
 use serde::Serialize;
+use villein_model::io::Clock;
 
 /// Writes the frames of one recording.
 #[derive(Debug, Default)]

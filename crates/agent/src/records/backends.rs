@@ -7,21 +7,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Input;
 use super::sites::serving_member;
-use crate::config::entry::check::{CheckRule, CheckTarget, Method, Url};
-use crate::config::entry::file::Probing;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use crate::features::files::{Backend, Report};
 use crate::features::health::Trial;
-use crate::io::{ChildId, ChildStatus};
-use crate::limits::{
+use villein_config::entry::check::{CheckRule, CheckTarget, Method, Url};
+use villein_config::entry::file::Probing;
+use villein_core::note::Level;
+use villein_core::time::Instant;
+use villein_model::io::{ChildId, ChildStatus};
+use villein_model::limits::{
     BACKEND_FAILURES, BACKEND_INTERVAL, BACKEND_PAUSE, BACKEND_PROBES, BACKEND_RECHECK, BACKEND_RETRY,
     BACKEND_TIMEOUT,
 };
-use crate::model::mysql;
-use crate::text::escape;
-use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_model::mysql;
+use villein_model::text::escape;
 
 #[derive(Debug, Default)]
 pub(crate) struct Backends {

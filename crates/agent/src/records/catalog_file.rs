@@ -10,16 +10,16 @@ use super::service_events::{Audience, ServiceEvents};
 use crate::cx::file_stamps::{FileKey, FileStamp, FileStamps};
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::cx::{Cx, host_records};
-use crate::io::{FileContents, FileId};
-use crate::limits::{CATALOG_RESTAMPED, CATALOG_WRITE_DELAY};
-use crate::model::records;
-use crate::model::service::Provider;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use villein_core::catalog::List;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::io::{FileContents, FileId};
+use villein_model::limits::{CATALOG_RESTAMPED, CATALOG_WRITE_DELAY};
+use villein_model::records;
+use villein_model::service::Provider;
 use villein_rpc::response::Member;
 
 /// First bytes of the file. For each host, its name, its address, and the version and instances of its list follow in postcard.

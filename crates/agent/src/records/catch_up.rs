@@ -10,14 +10,14 @@ use super::Input;
 use super::service_events::{Audience, ServiceEvents};
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::cx::{Cx, host_records};
-use crate::io::{FileContents, FileId};
-use crate::model::service::{Provider, SERVICES};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::Node;
 use villein_core::member::{Event, Member, MemberEventKind, MemberHead, Status, Tags, Versions, WireAddr};
 use villein_core::text::Text;
+use villein_model::io::{FileContents, FileId};
+use villein_model::service::{Provider, SERVICES};
 
 /// First bytes of the file. The members follow in postcard.
 const MAGIC: &[u8] = b"villein members 1\n";

@@ -4,14 +4,14 @@
 //! Invariant: a review changes only warnings, and runs no command.
 
 use super::Input;
-use crate::config::Sources;
-use crate::config::entry::file::Source;
-use crate::config::reload::Unapplied;
 use crate::cx::Cx;
-use crate::io::preflight::ReviewRequest;
-use crate::limits::{CONFIG_INVALID_GRACE, CONFIG_REVIEW, CONFIG_REVIEW_WARNED};
 use std::path::{Path, PathBuf};
+use villein_config::Sources;
+use villein_config::entry::file::Source;
+use villein_config::reload::Unapplied;
 use villein_core::time::Instant;
+use villein_model::io::preflight::ReviewRequest;
+use villein_model::limits::{CONFIG_INVALID_GRACE, CONFIG_REVIEW, CONFIG_REVIEW_WARNED};
 use villein_rpc::reload::PRIVATE_COPIES;
 
 /// The outcome of the last reload, and the state of the files since.

@@ -13,22 +13,22 @@ use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::faults::Fault;
 use crate::cx::state_file::{Outcome, StateFile, pause_after};
-use crate::io::{FileContents, FileId};
-use crate::limits::{
-    ALERT_RECOVERY, CATALOG_SEARCH, CONTACT_GAP, DEPARTURES_WRITE_PAUSE, OUTAGE_HOSTS, OWN_LOSSES_REPORTED,
-    PROBLEM_NAMES, SERVICE_MISSED, SERVICES_MISSED,
-};
-use crate::model::moment::Moment;
-use crate::model::outages::{DepartureMemory, Outages, Removal};
-use crate::model::presence::Presence;
-use crate::model::service::endpoint::is_id;
-use crate::model::service::retirement::Retirement;
-use crate::model::service::{ServiceName, is_name};
 use serde::{Deserialize, Serialize};
 use villein_core::member::{Event, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_core::wire::native;
+use villein_model::io::{FileContents, FileId};
+use villein_model::limits::{
+    ALERT_RECOVERY, CATALOG_SEARCH, CONTACT_GAP, DEPARTURES_WRITE_PAUSE, OUTAGE_HOSTS, OWN_LOSSES_REPORTED,
+    PROBLEM_NAMES, SERVICE_MISSED, SERVICES_MISSED,
+};
+use villein_model::moment::Moment;
+use villein_model::outages::{DepartureMemory, Outages, Removal};
+use villein_model::presence::Presence;
+use villein_model::service::endpoint::is_id;
+use villein_model::service::retirement::Retirement;
+use villein_model::service::{ServiceName, is_name};
 
 /// First bytes of the file. A [`Saved`] follows in postcard, since 0.8 its [`LastHosts`], and since 0.9 its [`Retirements`] and
 /// the names of this host's services. Earlier releases ignore those parts.
@@ -495,8 +495,9 @@ pub fn rewrite(file: &[u8]) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
     use crate::cx::ids::FileOwner;
-    use crate::cx::testing::{TestCx, config};
+    use crate::cx::testing::TestCx;
     use proptest::prelude::*;
+    use villein_config::testing::config;
 
     fn file_of(unix_seconds: i64, outages: &Outages) -> Vec<u8> {
         encode(&Saved {

@@ -5,16 +5,16 @@
 //! Invariant: the history is bounded, and in the order of time.
 
 use crate::cx::Cx;
-use crate::limits::{HISTORY, HISTORY_MERGE, HISTORY_TOGETHER, PROBLEM_NAMES, WHY_DAY};
-use crate::model::moment::Moment;
-use crate::model::out_of_service::{OutOfService, Reason};
-use crate::model::service::{Instance, State, changes};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use villein_core::member::{Absence, Event, Member, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{HISTORY, HISTORY_MERGE, HISTORY_TOGETHER, PROBLEM_NAMES, WHY_DAY};
+use villein_model::moment::Moment;
+use villein_model::out_of_service::{OutOfService, Reason};
+use villein_model::service::{Instance, State, changes};
 
 #[derive(Debug, Default)]
 pub(crate) struct History {
@@ -333,7 +333,7 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::service::provider::tests::provider;
+    use villein_model::service::testing::provider;
 
     #[test]
     fn a_deployment_is_one_entry_and_a_relapse_another() {

@@ -9,13 +9,13 @@ use super::history::{Before, Change, ChangeKind, History};
 use super::journal::{Journal, SavedRecord};
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile, pause_after};
-use crate::io::{FileContents, FileId};
-use crate::limits::{HISTORY_GAP, HISTORY_WRITE_PAUSE};
-use crate::model::moment::Moment;
 use serde::{Deserialize, Serialize};
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{FileContents, FileId};
+use villein_model::limits::{HISTORY_GAP, HISTORY_WRITE_PAUSE};
+use villein_model::moment::Moment;
 
 /// First bytes of the file. A [`Saved`] follows in postcard, and then perhaps a [`Trailer`].
 const MAGIC: &[u8] = b"villein history 1\n";
@@ -169,8 +169,8 @@ pub fn rewrite(file: &[u8]) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::{HISTORY, WHY_DAY};
     use proptest::prelude::*;
+    use villein_model::limits::{HISTORY, WHY_DAY};
 
     fn saved(ages_ms: impl IntoIterator<Item = u64>) -> Saved {
         let changes = ages_ms.into_iter().map(|age_ms| (age_ms, "web1".into(), ChangeKind::Failed)).collect();

@@ -3,11 +3,6 @@
 //! The journal is built from the node's notes and from packet arrival times, and covers one day. Invariant: a member's traces
 //! are in chronological order, and their number is bounded.
 
-use crate::limits::{WHY_DAY, WHY_FAILURES, WHY_HEARD, WHY_MEMBERS, WHY_RECENT, WHY_RESTART, WHY_TRACES};
-use crate::model::moment::Moment;
-use crate::model::peer::Observation;
-use crate::model::problem::listed;
-use crate::text::time::span;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -15,6 +10,13 @@ use villein_core::member::Absence;
 use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{
+    WHY_DAY, WHY_FAILURES, WHY_HEARD, WHY_MEMBERS, WHY_RECENT, WHY_RESTART, WHY_TRACES,
+};
+use villein_model::moment::Moment;
+use villein_model::peer::Observation;
+use villein_model::problem::listed;
+use villein_model::text::time::span;
 
 /// Something that an agent saw of a member, or heard of it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
-use crate::limits::{CONTACT_GAP, LATE_DEPARTURE_DELAY, OUTAGE_WITNESSES};
-use crate::model::outages::DepartureMemory;
-use crate::model::peer::{PeerMessage, trailer};
-use crate::model::presence::Presence;
-use crate::model::service::ServiceName;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{CONTACT_GAP, LATE_DEPARTURE_DELAY, OUTAGE_WITNESSES};
+use villein_model::outages::DepartureMemory;
+use villein_model::peer::{PeerMessage, trailer};
+use villein_model::presence::Presence;
+use villein_model::service::ServiceName;
 
 #[derive(Debug)]
 pub(super) struct LateDepartures {
@@ -179,8 +179,8 @@ impl Testimony {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::outages::Outages;
     use proptest::prelude::*;
+    use villein_model::outages::Outages;
 
     const NOW: Verdict = Verdict::News(Duration::ZERO);
 

@@ -7,13 +7,13 @@ use super::config::ConfigState;
 use super::refused::Refused;
 use super::secret_files::ReadableSecrets;
 use super::tls::TlsListeners;
-use crate::config::Sources;
 use crate::cx::Cx;
-use crate::limits::WRITABLE_RETRY;
-use crate::model::remedy;
-use crate::text::escape;
+use villein_config::Sources;
 use villein_core::note::Level;
 use villein_core::time::{Instant, earliest};
+use villein_model::limits::WRITABLE_RETRY;
+use villein_model::remedy;
+use villein_model::text::escape;
 
 pub(crate) const OLD_KEY: &str =
     "the configured encrypt_key is not the cluster's primary key, so a new host could not join with it";

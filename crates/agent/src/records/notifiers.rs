@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use crate::cx::Cx;
-use crate::limits::ALERT_HOSTS;
-use crate::model::marker::Marker;
-use crate::model::presence::Presence;
-use crate::model::service::Provider;
-use crate::model::service::changes::Change;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
+use villein_model::limits::ALERT_HOSTS;
+use villein_model::marker::Marker;
+use villein_model::presence::Presence;
+use villein_model::service::Provider;
+use villein_model::service::changes::Change;
 
 /// The hosts that have the same handlers as this one, whatever their status.
 #[derive(Debug, Default)]

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 
 use crate::cx::Cx;
 use crate::cx::effect::ListPart;
-use crate::model::https;
-use crate::model::marker::Marker;
-use crate::model::service::ServiceName;
 use villein_core::catalog::{Instance, List, Size};
+use villein_model::https;
+use villein_model::marker::Marker;
+use villein_model::service::ServiceName;
 
 #[derive(Debug, Default)]
 pub(crate) struct OwnList {

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use crate::cx::Cx;
-use crate::model::presence::Presence;
-use crate::model::service::ServiceName;
+use villein_model::presence::Presence;
+use villein_model::service::ServiceName;
 
 type Names = BTreeSet<ServiceName>;
 

@@ -8,8 +8,8 @@
 use crate::cx::Cx;
 use crate::features::handlers;
 use crate::io::SyncTarget;
-use crate::limits::DEPARTURE_SYNC_DELAY;
 use villein_core::time::Instant;
+use villein_model::limits::DEPARTURE_SYNC_DELAY;
 
 #[derive(Debug, Default)]
 pub(crate) struct QueuedDepartures {

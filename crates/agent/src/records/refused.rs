@@ -5,17 +5,17 @@
 //!
 //! Invariant: a copy equals the list that runs. Whatever applies a list from the disk removes its copy.
 
-use crate::config::entry::file::FileRule;
-use crate::config::generation::{Generation, Withdrawn};
-use crate::config::lists::{self, FileDefinition, FileSet, Lists, StoredEntry};
-use crate::config::raw::RawDuty;
 use crate::cx::Cx;
 use crate::cx::state_file::StateFile;
-use crate::io::FileContents;
 use crate::records::View;
-use crate::render::template::Template;
 use serde::{Deserialize, Serialize};
+use villein_config::entry::file::FileRule;
+use villein_config::generation::{Generation, Withdrawn};
+use villein_config::lists::{self, FileDefinition, FileSet, Lists, StoredEntry};
+use villein_config::raw::RawDuty;
 use villein_core::wire::native;
+use villein_model::io::FileContents;
+use villein_model::render::template::Template;
 
 /// First bytes of the file. [`Stored`] follows in postcard.
 const MAGIC: &[u8] = b"villein refused 1\n";
@@ -232,9 +232,9 @@ pub fn rewrite(file: &[u8]) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::raw::RawFile;
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
+    use villein_config::raw::RawFile;
 
     fn files(text: &str) -> FileSet {
         let entry = RawFile { path: Some("/a".into()), ..RawFile::default() };

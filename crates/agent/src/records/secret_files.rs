@@ -3,11 +3,11 @@
 //! Invariant: the agent only looks. It changes no permissions, and runs whatever it finds.
 
 use super::Input;
-use crate::config::Sources;
 use crate::cx::Cx;
-use crate::io::secret_files::{InspectedFiles, SecretFiles};
 use std::path::PathBuf;
+use villein_config::Sources;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::secret_files::{InspectedFiles, SecretFiles};
 
 /// The ID of this part's requests. Those of `doctor -security` count up from 0.
 pub(crate) const REQUEST_ID: u64 = u64::MAX;

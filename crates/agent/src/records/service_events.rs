@@ -6,13 +6,13 @@
 //! Invariant: applying the events of all runs in order yields the instances of the view.
 
 use crate::cx::Cx;
-use crate::limits::CATALOG_REPORTED;
-use crate::model::https;
-use crate::model::service::changes::Change;
-use crate::model::service::{Instance, Provider, Services, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::text::Text;
+use villein_model::https;
+use villein_model::limits::CATALOG_REPORTED;
+use villein_model::service::changes::Change;
+use villein_model::service::{Instance, Provider, Services, State};
 
 #[derive(Debug, Default)]
 pub(crate) struct ServiceEvents {
@@ -226,7 +226,7 @@ impl Update {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::service::provider::tests::{provider, shown};
+    use villein_model::service::testing::{provider, shown};
 
     #[test]
     fn late_gone_is_never_the_last_event_of_a_present_instance() {

@@ -5,24 +5,24 @@
 //! the program of a generated file counts as running. A host that is not expected to serve has no result.
 
 use super::Input;
-use crate::config::entry::check::CheckRule;
-use crate::config::entry::site_check::SiteCheck;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use crate::features::health::Trial;
 use crate::features::{Features, duties};
-use crate::io::tls::Validity;
-use crate::io::{ChildId, ChildStatus};
-use crate::limits::{CHECK_FLAPPING, SITE_HOSTS};
-use crate::model::out_of_service;
-use crate::model::presence::Presence;
-use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use villein_config::entry::check::CheckRule;
+use villein_config::entry::site_check::SiteCheck;
 use villein_core::member::Member;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::io::tls::Validity;
+use villein_model::io::{ChildId, ChildStatus};
+use villein_model::limits::{CHECK_FLAPPING, SITE_HOSTS};
+use villein_model::out_of_service;
+use villein_model::presence::Presence;
+use villein_model::text::escape;
 
 #[derive(Debug, Default)]
 pub(crate) struct Sites {

@@ -9,8 +9,8 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::faults::FailedFile;
 use crate::cx::request::{RequestId, Response};
-use crate::limits::CHANGE_STORED;
 use villein_core::time::Instant;
+use villein_model::limits::CHANGE_STORED;
 
 const NOT_STORED: &str =
     "the change is in effect, but the snapshot has not been saved, so an agent restart may undo it";

@@ -4,11 +4,11 @@
 //! never guessed.
 
 use super::history::{Before, Change, ChangeKind};
-use crate::limits::HISTORY_SHOWN;
-use crate::model::moment::Moment;
-use crate::model::out_of_service::OutOfService;
-use crate::model::service::{Health, State};
 use std::sync::Arc;
+use villein_model::limits::HISTORY_SHOWN;
+use villein_model::moment::Moment;
+use villein_model::out_of_service::OutOfService;
+use villein_model::service::{Health, State};
 
 /// The health of an instance from one moment until the next period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,12 +4,12 @@
 
 use super::Input;
 use crate::cx::Cx;
-use crate::io::tls::{TlsOutcome, Validity};
-use crate::limits::TLS_RETRY;
-use crate::text::escape;
 use std::path::Path;
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_model::io::tls::{TlsOutcome, Validity};
+use villein_model::limits::TLS_RETRY;
+use villein_model::text::escape;
 
 /// The listeners, in the order of the setting `tls`. A reload keeps that order.
 #[derive(Debug, Default)]
@@ -124,12 +124,12 @@ impl Listener {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Settings;
     use crate::cx::testing::TestCx;
     use crate::io::Action;
-    use crate::limits::STEP_OVERDUE;
-    use crate::model::problem::Code;
     use crate::problems::host::tls as tls_problems;
+    use villein_config::Settings;
+    use villein_model::limits::STEP_OVERDUE;
+    use villein_model::problem::Code;
 
     fn started() -> (TlsListeners, TestCx) {
         let json =

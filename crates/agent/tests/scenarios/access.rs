@@ -2,11 +2,12 @@
 
 use crate::lab::cluster::Cluster;
 use crate::lab::consul::Client;
-use crate::lab::{self, Configure, Lab, config};
+use crate::lab::{self, Lab, config};
 use serde_json::{Value, json};
-use villein_agent::config::{Changes, File, Settings, values};
-use villein_agent::io::{Caller, Conn, ConnEvent, Input};
+use villein_agent::io::Input;
+use villein_config::{Changes, File, Settings, values};
 use villein_core::time::Duration;
+use villein_model::io::{Caller, Conn, ConnEvent};
 use villein_rpc::framing::Limits;
 use villein_rpc::request::{self, Request};
 use villein_rpc::response::{FromReply, Stats};

@@ -6,7 +6,8 @@ mod jobs;
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, assert_has, cluster, initialized, kill, problems, seconds, start};
 use serde_json::{Value, json};
-use villein_agent::io::{ConfigFile, Input, Signal};
+use villein_agent::io::Input;
+use villein_model::io::{ConfigFile, Signal};
 use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Drain, Lock, Request, Stop};
 

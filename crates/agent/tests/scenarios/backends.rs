@@ -5,7 +5,7 @@ use crate::voters::{CLIENT, ask_on, assert_has, cluster, codes, kill, problems, 
 use serde_json::{Value, json};
 use villein_agent::client::drain::{Target, last_reachable};
 use villein_agent::client::instances::lists;
-use villein_agent::model::service::Services;
+use villein_model::service::Services;
 use villein_rpc::Request;
 use villein_rpc::instances::{Instances, InstancesOf};
 use villein_rpc::request::{Drain, StatusOf};

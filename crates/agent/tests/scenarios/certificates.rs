@@ -2,7 +2,7 @@
 
 use crate::voters::{assert_has, cluster, codes, problems, seconds};
 use serde_json::json;
-use villein_agent::io::tls::Validity;
+use villein_model::io::tls::Validity;
 
 #[test]
 fn certificate_of_each_kind_of_check_warns_and_then_is_critical_until_it_is_renewed() {

@@ -2,13 +2,14 @@
 
 use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::raw::RawDuty;
-use villein_agent::config::{File, ServiceManager, Settings};
-use villein_agent::io::{
-    ChildId, ChildStatus, Conn, ConnEvent, Input, Kill, Printed, Service, ServiceState, Signal,
-};
+use villein_agent::io::Input;
+use villein_config::raw::RawDuty;
+use villein_config::{File, ServiceManager, Settings};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
+use villein_model::io::{
+    ChildId, ChildStatus, Conn, ConnEvent, Kill, Printed, Service, ServiceState, Signal,
+};
 use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::request::{Ability, Drain, Ended, Lock, LockState, Resume, Stop};
 use villein_rpc::response::{Duties, FromReply, Held, LeaseRecord, ResponseHeader, Stats, Stuck};
@@ -104,8 +105,8 @@ fn a_guard_failure_is_shown_until_an_operator_confirms_the_end() {
 
 #[test]
 fn a_voter_honours_the_grants_that_release_0_3_0_stored() {
-    let bound = include_str!("../../../cli/tests/released/0.3.0/snapshot.leases");
-    let longest = include_str!("../../../cli/tests/released/0.3.0/snapshot.leases.longest");
+    let bound = include_str!("../../../e2e/tests/released/0.3.0/snapshot.leases");
+    let longest = include_str!("../../../e2e/tests/released/0.3.0/snapshot.leases.longest");
     let files = [("snapshot.leases", bound), ("snapshot.leases.longest", longest)];
     let mut config = node("a", 1, &["a"]);
     config.snapshot_path = Some("snapshot".into());
@@ -312,10 +313,7 @@ fn a_killed_guard_is_replaced_at_once_also_on_a_drained_host() {
         cluster.give(0, Input::ProgramEnded { id, status, output, errors: output });
         cluster.pass(Duration::from_millis(1));
         let (next, program) = cluster.hosts[0].programs.pop().expect("another guard runs");
-        let order = program
-            .env
-            .iter()
-            .find_map(|(_, value)| villein_agent::features::duties::guard::GuardSpec::decode(value));
+        let order = program.env.iter().find_map(|(_, value)| villein_config::guard::GuardSpec::decode(value));
         assert_eq!(order.map(|order| order.only_clears), Some(is_drained));
         id = next;
     }
@@ -333,7 +331,7 @@ fn a_duty_keeps_its_guard_over_an_agent_restart() {
     config.process_env.run_files = FOLDER.into();
     let mut cluster = Cluster::new([]);
     let at = cluster.add(config, Snapshot::default());
-    let file = villein_agent::features::duties::supervisor::guard_file(FOLDER, b"vip").display().to_string();
+    let file = villein_config::guard::guard_file(FOLDER, b"vip").display().to_string();
     cluster.hosts[at].files.insert(file.clone(), "a guard".into());
     cluster.hosts[at].locked.insert(file);
     cluster.begin(at);

@@ -1,13 +1,13 @@
 //! Commands on other hosts: who may ask for what, and what each side hears.
 
-use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::values::exec;
-use villein_agent::config::{File, Settings};
-use villein_agent::io::{Caller, ChildId, ChildStatus, Conn, ConnEvent, Input, Kill, Printed, Signal};
+use villein_agent::io::Input;
+use villein_config::values::exec;
+use villein_config::{File, Settings};
 use villein_core::crypto::{Key, Keyring};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
+use villein_model::io::{Caller, ChildId, ChildStatus, Conn, ConnEvent, Kill, Printed, Signal};
 use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::request::{Auth, Exec, Stop};
 use villein_rpc::response::{ExecEnd, ExecRecord, FromReply, KeyReport, ResponseHeader};

@@ -6,9 +6,9 @@ use crate::voters::{
     CLIENT, ask_on, assert_has, change, cluster, initialized, kill, problems, seconds, start, voters,
 };
 use serde_json::{Value, json};
-use villein_agent::io::Caller;
 use villein_core::crypto::Key;
 use villein_core::member::Status;
+use villein_model::io::Caller;
 use villein_rpc::enrollment::Token;
 use villein_rpc::expel::{Expel, Expelled};
 use villein_rpc::instances::{Instances, InstancesOf};

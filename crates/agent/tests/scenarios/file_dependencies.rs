@@ -3,8 +3,9 @@
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, assert_has, kill, problems};
 use serde_json::{Value, json};
-use villein_agent::io::{ConfigFile, Input};
+use villein_agent::io::Input;
 use villein_core::time::Duration;
+use villein_model::io::ConfigFile;
 use villein_rpc::Request;
 use villein_rpc::request::{Drain, DrainService, Heed};
 

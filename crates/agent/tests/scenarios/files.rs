@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 
 use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::raw::{RawCheck, RawFile, RawService};
-use villein_agent::config::{File, Settings};
-use villein_agent::io::{Input, ProcessEnv, Signal};
-use villein_agent::limits::FILE_ROUNDS;
+use villein_agent::io::Input;
+use villein_config::raw::{RawCheck, RawFile, RawService};
+use villein_config::{File, Settings};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
+use villein_model::io::{ProcessEnv, Signal};
+use villein_model::limits::FILE_ROUNDS;
 use villein_rpc::Request;
 use villein_rpc::request::{Drain, Heed, TagChange};
 
@@ -52,7 +53,7 @@ fn three(files: &[RawFile]) -> Cluster {
     let mut cluster = Cluster::new([beta, native("gamma", 3)]);
     cluster.join(1, 0);
     cluster.env.names.insert(
-        ("127.0.0.2".to_owned(), villein_agent::io::Lookup::Host),
+        ("127.0.0.2".to_owned(), villein_model::io::Lookup::Host),
         vec!["127.0.0.2:7946".parse().expect("it is one")],
     );
     let at = cluster.start(follower(files), Snapshot::default());
@@ -292,7 +293,7 @@ fn members_of_the_snapshot_are_awaited() {
         cluster
             .env
             .names
-            .insert(("127.0.0.1".to_owned(), villein_agent::io::Lookup::Host), own_address.to_vec());
+            .insert(("127.0.0.1".to_owned(), villein_model::io::Lookup::Host), own_address.to_vec());
         let config = Settings { retry_join: own.clone(), ..follower(&[hosts()]) };
         cluster.start(config, Snapshot::parse(snapshot.as_bytes(), false));
         cluster.pass(SECOND * 25);
@@ -387,10 +388,10 @@ fn a_drained_host_is_out_of_service_but_keeps_its_name() {
 /// All that the agent decides follows from what it is told, files and commands included.
 #[test]
 fn a_recording_replays_the_file_operations() {
-    let merged = villein_agent::config::File { files: vec![hosts(), proxy_file()], ..Default::default() };
-    let sources = villein_agent::config::Sources { merged, ..Default::default() };
+    let merged = villein_config::File { files: vec![hosts(), proxy_file()], ..Default::default() };
+    let sources = villein_config::Sources { merged, ..Default::default() };
     let machine = config_of("alpha", 1).machine;
-    let found = villein_agent::config::HostFacts::new("127.0.0.1:7946".parse().expect("it is one"), machine);
+    let found = villein_config::HostFacts::new("127.0.0.1:7946".parse().expect("it is one"), machine);
     let mut cluster = Cluster::new([]);
     let at =
         cluster.start_recorded(villein_agent::recording::RecordedConfig::new(&sources, found, None), b"");
@@ -544,7 +545,7 @@ fn an_agent_that_finds_only_itself_writes_after_a_while() {
     let mut cluster = Cluster::new([]);
     for last in [1, 9] {
         let addr = std::net::SocketAddr::from(([127, 0, 0, last], 7946));
-        cluster.env.names.insert((format!("127.0.0.{last}"), villein_agent::io::Lookup::Host), vec![addr]);
+        cluster.env.names.insert((format!("127.0.0.{last}"), villein_model::io::Lookup::Host), vec![addr]);
     }
     let retry_join = vec!["127.0.0.1:7946".to_owned(), "127.0.0.9:7946".to_owned()];
     cluster.start(Settings { retry_join, ..follower(&[hosts()]) }, Snapshot::default());

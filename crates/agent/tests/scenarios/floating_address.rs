@@ -1,8 +1,8 @@
 //! The bounds on the lease time for `hold-address` (`leases.md 5`), with the times of the shipped files and of real leases.
 
-use villein_agent::config::File;
-use villein_agent::config::decoder::{Problem, decode};
-use villein_agent::config::lint::lint;
+use villein_config::File;
+use villein_config::decoder::{Problem, decode};
+use villein_config::lint::lint;
 use villein_core::lease::{Action, Event, Input, Leases, Past, Terms, Want};
 use villein_core::time::{Duration, Instant};
 

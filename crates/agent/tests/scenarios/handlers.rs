@@ -1,10 +1,11 @@
 //! Event handlers, from the event to the log line and the answer.
 
 use crate::lab::{self, Lab, config, handlers};
-use villein_agent::io::{CHILD_OUTPUT, ChildStatus, Input, Kill, Signal};
-use villein_agent::limits::{HANDLER_GRACE, HELD_ANSWERS};
+use villein_agent::io::Input;
 use villein_core::note::Level;
 use villein_core::time::Duration;
+use villein_model::io::{CHILD_OUTPUT, ChildStatus, Kill, Signal};
+use villein_model::limits::{HANDLER_GRACE, HELD_ANSWERS};
 use villein_rpc::framing::Limits;
 use villein_rpc::request::{Query, Stream, TagChange, UserEvent};
 use villein_rpc::response::{FromReply, Stats};

@@ -2,11 +2,12 @@
 
 use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::raw::RawFile;
-use villein_agent::config::{File, Settings};
-use villein_agent::io::{ChildStatus, Input, Printed, Service, Signal};
+use villein_agent::io::Input;
+use villein_config::raw::RawFile;
+use villein_config::{File, Settings};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
+use villein_model::io::{ChildStatus, Printed, Service, Signal};
 use villein_rpc::request::{ForceLeave, StatusOf};
 use villein_rpc::response::{FromReply, Status};
 use villein_rpc::{Limits, Objects, Request};

@@ -1,11 +1,11 @@
 //! HTTP clients of agents on a simulated network: what they get, however their requests come and however they read.
 
-use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::Settings;
-use villein_agent::config::entry::handler::Handler;
-use villein_agent::io::{Input, Signal};
+use villein_agent::io::Input;
+use villein_config::Settings;
+use villein_config::entry::handler::Handler;
 use villein_core::time::Duration;
+use villein_model::io::Signal;
 use villein_rpc::request::{Lock, Why};
 use villein_rpc::response::{Account, FromReply};
 use villein_rpc::{Limits, Objects, Request};
@@ -157,8 +157,8 @@ fn a_client_that_does_not_read_loses_only_its_own_stream() {
         cluster.give(
             0,
             Input::Conn {
-                conn: villein_agent::io::Conn::Http(100 + number),
-                event: villein_agent::io::ConnEvent::Failed("done"),
+                conn: villein_model::io::Conn::Http(100 + number),
+                event: villein_model::io::ConnEvent::Failed("done"),
             },
         );
     }

@@ -6,7 +6,7 @@ use crate::voters::{
     ask_on, assert_has, change, cluster, initialized, kill, problems, seconds, start, voters,
 };
 use serde_json::{Value, json};
-use villein_agent::io::Caller;
+use villein_model::io::Caller;
 use villein_rpc::Request;
 use villein_rpc::kv::{KvReply, KvRequest};
 use villein_rpc::voters::Voters;

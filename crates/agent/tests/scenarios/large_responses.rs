@@ -3,8 +3,9 @@
 use crate::lab::cluster::Cluster;
 use crate::lab::consul::{Client, unchunk};
 use serde_json::{Value, json};
-use villein_agent::io::{Action, Conn, ConnEvent, ConnOp, Input, Outbox};
+use villein_agent::io::{Action, Input, Outbox};
 use villein_core::time::Duration;
+use villein_model::io::{Conn, ConnEvent, ConnOp};
 use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::instances::{Instances, InstancesOf};
 use villein_rpc::request::{Stream, UserEvent};

@@ -3,8 +3,9 @@
 use crate::dns::ask;
 use crate::lab::cluster::Cluster;
 use serde_json::json;
-use villein_agent::io::{Caller, ChildStatus, ConfigFile, Conn, ConnEvent, Input, Printed, Signal};
+use villein_agent::io::Input;
 use villein_core::time::Duration;
+use villein_model::io::{Caller, ChildStatus, ConfigFile, Conn, ConnEvent, Printed, Signal};
 use villein_rpc::Request;
 use villein_rpc::duties::{DismissMoves, GuardReport, MoveDuty, Moved};
 use villein_rpc::framing::{Limits, Objects};

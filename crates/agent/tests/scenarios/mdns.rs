@@ -2,12 +2,13 @@
 
 use crate::lab::{Lab, config};
 use villein_agent::Agent;
-use villein_agent::config::setup::Setup;
-use villein_agent::config::{Discover, Family, Settings};
-use villein_agent::io::{Clock, Input, Outbox, Socket};
+use villein_agent::io::{Input, Outbox};
+use villein_config::setup::Setup;
+use villein_config::{Discover, Family, Settings};
 use villein_core::mdns::Via;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{Clock, Socket};
 
 fn discovering() -> Settings {
     let mut config = config();

@@ -3,8 +3,9 @@
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, problems, seconds};
 use serde_json::json;
-use villein_agent::io::mounts::{CopyState, MountGap, MountedCopy};
-use villein_agent::io::{ChildStatus, Input};
+use villein_agent::io::Input;
+use villein_model::io::ChildStatus;
+use villein_model::io::mounts::{CopyState, MountGap, MountedCopy};
 use villein_rpc::Request;
 use villein_rpc::drain::AwaitDrain;
 use villein_rpc::request::{Doctor, Drain};

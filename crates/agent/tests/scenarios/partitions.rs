@@ -2,7 +2,7 @@
 //! take that for a split for long.
 
 use crate::lab::cluster::{Cluster, config_of};
-use villein_agent::config::entry::handler::Handler;
+use villein_config::entry::handler::Handler;
 use villein_core::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -8,8 +8,9 @@ use crate::lab::contains;
 use crate::voters::{CLIENT, ask_on, cluster, seconds};
 use serde_json::{Value, json};
 
-use villein_agent::io::{Conn, ConnEvent, Input};
+use villein_agent::io::Input;
 use villein_agent::records::history_file;
+use villein_model::io::{Conn, ConnEvent};
 use villein_rpc::Request;
 use villein_rpc::drain::DrainWithReason;
 use villein_rpc::request::{StatusOf, Why};

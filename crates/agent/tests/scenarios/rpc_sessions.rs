@@ -1,16 +1,17 @@
 //! Clients that read slowly, send invalid input, are many, or have disconnected.
 
 use crate::lab::cluster::{Cluster, config_of};
-use crate::lab::{self, Configure, Lab, config, contains, handlers};
+use crate::lab::{self, Lab, config, contains, handlers};
 use proptest::prelude::*;
-use villein_agent::config::Settings;
-use villein_agent::io::{Action, Conn, ConnEvent, ConnOp, Input, Outbox, Signal, StreamId};
-use villein_agent::limits::{
+use villein_agent::io::{Action, Input, Outbox};
+use villein_config::Settings;
+use villein_core::time::Duration;
+use villein_model::io::{Conn, ConnEvent, ConnOp, Signal, StreamId};
+use villein_model::limits::{
     BURST_LINES, JOIN_LOOKUPS, JOINS, LOG_BACKLOG, LOG_LINES, RPC_BACKLOG_BYTES, RPC_BACKLOG_RECORDS,
     RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_INPUT_BYTES, RPC_QUERIES, RPC_QUERY_TIMEOUT, RPC_STREAMS,
     RPC_WINDOW_BYTES,
 };
-use villein_core::time::Duration;
 use villein_rpc::framing::Limits;
 use villein_rpc::request::{
     CoordinateOf, ForceLeave, Handshake, Join, Key, MemberFilter, Monitor, Query, Respond, Stop, Stream,
@@ -91,7 +92,7 @@ fn refused_packets_are_counted_by_kind() {
     let mut lab = Lab::with_clients([1]);
     let from = std::net::SocketAddr::from(([127, 0, 0, 9], 7946));
     for _ in 0..3 {
-        let socket = villein_agent::io::Socket::Gossip;
+        let socket = villein_model::io::Socket::Gossip;
         lab.give(Input::Datagram { socket, from, bytes: b"\xff\xfe garbage" });
     }
     lab.give(Input::Overflow { datagrams: 5 });

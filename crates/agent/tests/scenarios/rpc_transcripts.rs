@@ -4,16 +4,17 @@
 //! this agent differs on purpose. Their rows name the tests that check the behaviour instead.
 
 use crate::lab::cluster::{Cluster, config_of};
-use crate::lab::{Configure, contains};
+use crate::lab::contains;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use villein_agent::config::Settings;
-use villein_agent::config::entry::handler::Handler;
-use villein_agent::io::{Conn, ConnEvent, Input};
+use villein_agent::io::Input;
+use villein_config::Settings;
+use villein_config::entry::handler::Handler;
 use villein_core::crypto::{Key as CoreKey, Keyring};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
+use villein_model::io::{Conn, ConnEvent};
 use villein_rpc::Objects;
 use villein_rpc::framing::Limits;
 use villein_rpc::request::{Key, Query, Request, TagChange, UserEvent};

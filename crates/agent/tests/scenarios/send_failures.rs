@@ -3,9 +3,10 @@
 
 use crate::lab::cluster::{Cluster, config_of};
 use std::net::SocketAddr;
-use villein_agent::io::{Action, Clock, Input, Outbox, Socket};
+use villein_agent::io::{Action, Input, Outbox};
 use villein_core::note::Level;
 use villein_core::time::Duration;
+use villein_model::io::{Clock, Socket};
 
 const LOST: &str = "[ERR] agent: cannot send packets from 127.0.0.1 (last to 127.0.0.";
 

@@ -4,8 +4,9 @@ use crate::lab::cluster::Cluster;
 use crate::lab::consul::Client;
 use serde_json::{Value, json};
 use simple_dns::RCODE;
-use villein_agent::io::{Input, Signal};
+use villein_agent::io::Input;
 use villein_core::time::Duration;
+use villein_model::io::Signal;
 
 const SECOND: Duration = Duration::from_secs(1);
 const TEMPLATE: &str =

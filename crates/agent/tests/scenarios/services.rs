@@ -2,11 +2,12 @@
 
 use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::{Configure, contains, handlers};
-use villein_agent::config::raw::{RawFile, RawService};
-use villein_agent::config::{File, Settings};
-use villein_agent::io::{ConfigFile, Input, ProcessEnv};
+use villein_agent::io::Input;
+use villein_config::raw::{RawFile, RawService};
+use villein_config::{File, Settings};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
+use villein_model::io::{ConfigFile, ProcessEnv};
 use villein_rpc::Request;
 use villein_rpc::request::{Drain, DrainService, Heed, TagChange};
 
@@ -310,7 +311,7 @@ fn service_change_handlers_get_each_change() {
             0,
             Input::ChildExited {
                 id,
-                status: villein_agent::io::ChildStatus::Exited(0),
+                status: villein_model::io::ChildStatus::Exited(0),
                 output: b"",
                 output_total: 0,
             },

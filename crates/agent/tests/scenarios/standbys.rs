@@ -7,9 +7,8 @@ mod shared_checks;
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, kill, seconds};
 use serde_json::{Value, json};
-use villein_agent::io::{
-    ChildStatus, ConfigFile, Conn, ConnEvent, Input, Printed, ProcessEnv, Service, Signal,
-};
+use villein_agent::io::Input;
+use villein_model::io::{ChildStatus, ConfigFile, Conn, ConnEvent, Printed, ProcessEnv, Service, Signal};
 use villein_rpc::Request;
 use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Drain, ForceLeave, Lock, StatusOf, Stop};

@@ -3,10 +3,11 @@
 use crate::lab::cluster::Cluster;
 use crate::voters::{kill, seconds};
 use serde_json::json;
-use villein_agent::io::{Input, Signal};
+use villein_agent::io::Input;
 use villein_agent::records::{catalog_file, catch_up};
 use villein_core::member::Status;
 use villein_core::text::Text;
+use villein_model::io::Signal;
 
 const FILES: [&str; 2] = ["/s.catalog", "/s.members"];
 

@@ -3,8 +3,9 @@
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, assert_has, cluster, codes, findings, kill, problems, seconds, start};
 use serde_json::{Value, json};
-use villein_agent::io::preflight::Preflight;
-use villein_agent::io::{ConfigFile, Conn, ConnEvent, Input};
+use villein_agent::io::Input;
+use villein_model::io::preflight::Preflight;
+use villein_model::io::{ConfigFile, Conn, ConnEvent};
 use villein_rpc::Request;
 use villein_rpc::instances::Dismiss;
 use villein_rpc::reload::Reload;

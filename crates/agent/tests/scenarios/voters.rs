@@ -2,9 +2,10 @@
 
 use crate::lab::cluster::Cluster;
 use serde_json::{Value, json};
-use villein_agent::io::{Caller, Conn, Input, Signal};
+use villein_agent::io::Input;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::io::{Caller, Conn, Signal};
 use villein_rpc::Request;
 use villein_rpc::framing::{Limits, Objects};
 use villein_rpc::request::{Doctor, ForceLeave, Key, StatusOf};

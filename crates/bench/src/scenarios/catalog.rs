@@ -12,7 +12,7 @@ use std::net::{TcpStream, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
-use villein_agent::model::service::State;
+use villein_model::service::State;
 use villein_sim::containers::{self, Labels};
 
 const PER_HOST: usize = 100;

@@ -4,7 +4,7 @@
 //! agent runs on smol instead.
 
 use std::io;
-use villein_agent::config::Runtime;
+use villein_config::Runtime;
 use villein_host::boot::Boot;
 use villein_host::start::Chosen;
 

@@ -1,7 +1,5 @@
 //! Flags of `compose`.
 
-use std::time::Duration;
-
 use clap::Args;
 use villein_core::text::Text;
 
@@ -61,14 +59,4 @@ pub(crate) struct ComposeArgs {
     pub(crate) rpc: RpcArgs,
     #[arg(words = "publish | rollout [SERVICE...]")]
     pub(crate) words: Vec<Text>,
-}
-
-impl ComposeArgs {
-    pub(crate) fn timeout(&self) -> Duration {
-        Duration::from_nanos(self.timeout_ns.unsigned_abs())
-    }
-
-    pub(crate) fn grace(&self) -> Duration {
-        Duration::from_nanos(self.grace_ns.unsigned_abs())
-    }
 }

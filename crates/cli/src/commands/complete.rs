@@ -10,11 +10,11 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use villein_agent::model::problem;
+use villein_client::catalog::Catalog;
+use villein_client::{OwnerCheck, connect_quietly_with, is_current};
+use villein_model::problem;
 use villein_rpc::{Client, RpcError, Text};
 
-use super::catalog::Catalog;
-use super::{OwnerCheck, connect_quietly_with, is_current};
 use crate::args::{self, RpcArgs};
 use crate::completion::{self, Source};
 use crate::habits::topics;

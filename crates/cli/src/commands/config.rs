@@ -4,19 +4,20 @@
 //! and none runs, and the command says so.
 
 use serde_json::{Value, json};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use villein_agent::config::listing::list_files;
-use villein_agent::config::merge::merge;
-use villein_agent::config::{File, values};
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, connect, failed, is_default_agent_down, warn};
+use villein_config::listing::list_files;
+use villein_config::merge::merge;
+use villein_config::{File, values};
 use villein_host::fs::files::{ConfigRead, read_config};
+use villein_model::text::escape;
 use villein_rpc::config::{ConfigValue, Configuration};
 use villein_rpc::response::refusal::UNSUPPORTED_COMMAND;
-use villein_rpc::{Client, ConnectError, Request, RpcError};
+use villein_rpc::{Client, Request, RpcError};
 
-use super::{Failure, Format, Outcome, OwnerCheck, connect, failed, output_format, reach, warn};
-use crate::args::{ConfigArgs, RpcArgs};
+use super::{Format, output_format};
+use crate::args::ConfigArgs;
 use crate::habits::commands::config_action;
 
 pub(super) use villein_rpc::reload::CONFIG_DIR;
@@ -47,7 +48,7 @@ fn show(args: &ConfigArgs, out: &mut impl Write) -> Outcome {
 
     let (from, config) = if !args.paths.is_empty() {
         ("files", read(&args.paths)?)
-    } else if Path::new(CONFIG_DIR).is_dir() && is_default_agent_down(&args.rpc) {
+    } else if Path::new(CONFIG_DIR).is_dir() && is_default_agent_down(&(&args.rpc).into()) {
         warn(&format!("No agent answers at the default address, so this shows the files in {CONFIG_DIR}."));
         ("files", read(&[CONFIG_DIR.into()])?)
     } else {
@@ -64,14 +65,6 @@ fn show(args: &ConfigArgs, out: &mut impl Write) -> Outcome {
         );
     }
     Ok(())
-}
-
-fn is_default_agent_down(rpc: &RpcArgs) -> bool {
-    if rpc.rpc_addr.is_some() || std::env::var_os("SERF_RPC_ADDR").is_some_and(|addr| !addr.is_empty()) {
-        return false;
-    }
-    let (_, client) = reach(rpc, None, OwnerCheck::Always);
-    matches!(client, Err(ConnectError::Dial { error, .. }) if error.kind() == ErrorKind::ConnectionRefused)
 }
 
 fn ask(client: &mut Client) -> Result<Configuration, Failure> {

@@ -4,16 +4,17 @@
 mod security;
 
 use std::io::Write;
-use villein_agent::model::problem::CLUSTER_PREFIX;
 
 use serde::Serialize;
 use villein_agent::ops::status::severity_name;
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, connect_without_secrets, failed};
+use villein_model::problem::CLUSTER_PREFIX;
+use villein_model::text::escape;
 use villein_rpc::response::Finding;
 use villein_rpc::{Client, RpcError, Text};
 
 use super::subject::Subject;
-use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, suggest};
+use super::{Format, output_format, suggest};
 use crate::args::DoctorArgs;
 use crate::terminal::{Colour, Terminal};
 use crate::wrap::wrap;

@@ -4,15 +4,16 @@ use std::io::Write;
 use std::time::Duration;
 
 use villein_agent::client::drain::AddressLoss;
-use villein_agent::render;
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, connect_without_secrets, failed, warn};
 use villein_core::gotext::duration;
+use villein_model::render;
+use villein_model::text::escape;
 use villein_rpc::duties::{DismissMoves, MoveDuty, Moved};
 use villein_rpc::response::{Duties, Duty, VoterState};
 use villein_rpc::{Client, Request, Text};
 
 use super::waiting::Reminder;
-use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, warn};
+use super::{Format, output_format};
 use crate::args::DutiesArgs;
 use crate::habits::commands::duty_action;
 use crate::output::table;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: no message contains a token or a key.
 
-use super::{Failure, Outcome, connect, connect_quietly, failed, firewall, keygen, token, warn};
+use super::{firewall, keygen, token};
 use crate::args::RpcArgs;
 use crate::prompt;
 use std::io::{self, IsTerminal, Read, Write};
@@ -10,10 +10,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_agent::model::join_token::JoinToken;
-use villein_agent::text::escape;
-use villein_agent::text::secrets::hide_key_as_path;
+use villein_client::{Failure, Outcome, connect, connect_quietly, failed, warn};
 use villein_host::fs::path::open_input;
+use villein_model::join_token::JoinToken;
+use villein_model::text::escape;
+use villein_model::text::secrets::hide_key_as_path;
 use villein_rpc::enrollment::Token;
 use villein_rpc::request::{Join, Key, MemberFilter};
 use villein_rpc::system::os_words;

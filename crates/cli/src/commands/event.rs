@@ -2,9 +2,10 @@
 
 use std::io::Write;
 
+use villein_client::{Failure, Outcome, connect_as_serf, failed};
 use villein_rpc::request::UserEvent;
 
-use super::{Failure, Outcome, connect_as_serf, failed, print_line};
+use super::print_line;
 use crate::args::EventArgs;
 
 pub(crate) fn run(args: &EventArgs, out: &mut impl Write) -> Outcome {

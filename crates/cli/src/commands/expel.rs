@@ -6,12 +6,12 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::model::problem::listed;
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, connect, failed, warn};
+use villein_model::problem::listed;
+use villein_model::text::escape;
 use villein_rpc::expel::{Expel, Expelled};
 use villein_rpc::{Client, Request, Text};
 
-use super::{Failure, Outcome, connect, failed, warn};
 use crate::args::ExpelArgs;
 use crate::prompt;
 

@@ -3,10 +3,10 @@
 //! A join needs only TCP, and only in one direction, so its success says little. The tests of `doctor` cover the rest.
 //! Invariant: nothing here changes standard output or the exit status of a join that has succeeded.
 
-use super::{connect_quietly, warn};
 use crate::args::RpcArgs;
 use std::net::{IpAddr, SocketAddr};
-use villein_agent::text::escape;
+use villein_client::{connect_quietly, warn};
+use villein_model::text::escape;
 use villein_rpc::response::{Finding, Member};
 use villein_rpc::{AgentKind, Text};
 

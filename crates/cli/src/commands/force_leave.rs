@@ -4,11 +4,12 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use villein_client::{Failure, Outcome, connect_as_serf, failed, warn};
 use villein_core::gotext::quote;
 use villein_rpc::request::ForceLeave;
 use villein_rpc::{Client, RpcError, Text};
 
-use super::{Failure, Outcome, connect_as_serf, failed, unknown_member, voters, warn};
+use super::{unknown_member, voters};
 use crate::args::ForceLeaveArgs;
 use crate::persona::Persona;
 

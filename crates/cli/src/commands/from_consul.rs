@@ -7,13 +7,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use villein_agent::api::consul::translate::{Translation, translate};
-use villein_agent::io::ConfigFile;
+use villein_client::{Failure, Outcome, warn};
 use villein_host::fs::path::open_input;
 use villein_host::limits::CONFIG_BYTES;
 use villein_host::net::aliases;
+use villein_model::io::ConfigFile;
 use villein_rpc::system::os_words;
 
-use super::{Failure, Outcome, warn};
 use crate::args::FromConsulArgs;
 
 pub(crate) fn run(args: &FromConsulArgs, out: &mut impl Write) -> Outcome {

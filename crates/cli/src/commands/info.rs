@@ -1,18 +1,19 @@
 //! `info`: prints statistics of a running agent, by section (cli.md 5.4).
 
 use std::io::{self, Write};
-use villein_agent::model::out_of_service;
 
 use serde::{Serialize, Serializer};
-use villein_agent::text::gojson::{self, Lossy, Object};
+use villein_client::{Outcome, connect_as_serf, failed};
+use villein_model::out_of_service;
+use villein_model::text::escape;
+use villein_model::text::gojson::{self, Lossy, Object};
 use villein_rpc::response::Stats;
 
-use super::{Format, Outcome, connect_as_serf, failed, print_line, serf_format};
+use super::{Format, print_line, serf_format};
 use crate::args::InfoArgs;
 use crate::output;
 use crate::terminal::{Colour, Terminal};
 use villein_agent::ops::status::is_failure;
-use villein_agent::text::escape;
 
 pub(crate) fn run(args: &InfoArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let stats = connect_as_serf(&args.rpc)?.stats().map_err(failed("Error querying agent"))?;

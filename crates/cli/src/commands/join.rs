@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use villein_agent::config::lint::address::{self, Purpose};
-use villein_agent::model::join_token::JoinToken;
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, connect_as_serf, failed, warn};
+use villein_config::lint::address::{self, Purpose};
 use villein_core::wire::serf::StreamRefusal;
+use villein_model::join_token::JoinToken;
+use villein_model::text::escape;
 use villein_rpc::request::{Join, MemberFilter};
 use villein_rpc::{RpcError, Text};
 
-use super::{Failure, Outcome, connect_as_serf, enrollment, failed, firewall, succeed, warn};
+use super::{enrollment, firewall, succeed};
 use crate::args::JoinArgs;
 use crate::persona::Persona;
 

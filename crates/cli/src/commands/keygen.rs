@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::Outcome;
+use villein_client::Outcome;
 
 /// Size of the longest kind of key, for AES-256.
 const KEY_BYTES: usize = 32;

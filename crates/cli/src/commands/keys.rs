@@ -2,13 +2,14 @@
 
 use std::io::Write;
 
+use villein_client::{Failure, Outcome, connect, connect_as_serf, error_text};
 use villein_core::character;
 use villein_core::text::Secret;
 use villein_rpc::client::KeyAnswer;
 use villein_rpc::response::KeyReport;
 use villein_rpc::{Client, RpcError, Text};
 
-use super::{Failure, Outcome, connect, connect_as_serf, error_text, print_line, rotation};
+use super::{print_line, rotation};
 use crate::args::KeysArgs;
 use crate::output;
 

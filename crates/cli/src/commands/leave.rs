@@ -2,10 +2,10 @@
 
 use std::io::Write;
 
-use villein_agent::text::escape;
+use villein_client::{Outcome, connect_as_serf, failed, margin, warn};
+use villein_model::text::escape;
 use villein_rpc::voters::intent;
 
-use super::{Outcome, connect_as_serf, failed, margin, warn};
 use crate::args::LeaveArgs;
 
 pub(crate) fn run(args: &LeaveArgs, out: &mut impl Write) -> Outcome {

@@ -1,54 +1,15 @@
-//! `lock`: runs a command while this host holds a lease.
-//!
-//! The process that the user starts is only the front. It spawns the guard, a second process of the same binary, and
-//! exits with the guard's status. If the front dies, the guard stops the command. If the guard is killed, the command
-//! dies with it, and the front kills any remaining processes. Invariant: the command has exited when the front exits,
-//! unless both were killed.
-
-mod children;
-mod events;
-mod guard;
-mod hold_address;
-mod link;
-mod network;
-mod shared_lease;
-mod signals;
-mod state_file;
-mod stderr;
-mod token_file;
+//! `lock`: runs a command while this host holds a lease. It checks the flags, and becomes the [`front`] of a guard.
 
 use std::ffi::{OsStr, OsString};
-use std::fs::File;
-use std::io::{self, PipeWriter, Write};
-use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::CommandExt;
-use std::process::Command;
-use std::time::Duration;
 
-use nix::sys::prctl;
-use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use nix::unistd::Pid;
-use rustix::event::{PollFd, PollFlags, poll};
-use rustix::fs::{MemfdFlags, memfd_create};
-use rustix::io::{FdFlags, fcntl_setfd};
-use villein_agent::features::duties::guard::{GUARD, GuardSpec, Nanos, ORDER};
+use villein_client::{Failure, Outcome};
+use villein_config::guard::GuardSpec;
 use villein_core::limits::LEASE_ENDS_IN;
+use villein_guard::driver::front;
 use villein_rpc::Text;
 
-pub(crate) use self::guard::run as guard;
-pub(crate) use self::hold_address::{HOLD_ADDRESS, run as hold_address};
-use self::signals::{Heard, Signals};
-use self::stderr::Stderr;
-use super::{Failure, Outcome};
 use crate::args::LockArgs;
-
-/// Minimum and maximum interval for polling whether killed processes have exited.
-const GONE: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
-
-/// Variable with the time at which the guard stops waiting, by the clock of leases. [`GuardSpec`] is frozen.
-const WAIT_UNTIL: &str = "VILLEIN_GUARD_WAIT_UNTIL";
 
 pub(crate) fn run(args: &LockArgs) -> Outcome {
     if args.words.is_empty() || command(args).is_empty() {
@@ -62,89 +23,11 @@ pub(crate) fn run(args: &LockArgs) -> Outcome {
         return Err(Failure::Remark("Write -- before the command: villein lock NAME -- COMMAND".into()));
     }
     let order = order(args).map_err(|why| Failure::Remark(why.into()))?;
-    let notes = File::from(memfd_create("lease", MemfdFlags::empty()).map_err(io::Error::from)?);
-    let order = GuardSpec { notes: Some(notes.as_raw_fd()), ..order };
     let words = args.words[..1].iter().chain(command(args));
     let words: Vec<OsString> = words.map(|word| OsStr::from_bytes(word).to_owned()).collect();
-    let wait_until = (args.timeout_ns > 0).then(|| guard::now().saturating_add_signed(args.timeout_ns));
-    let ended = lead(&words, order.clone(), wait_until)?;
-    // A killed guard has not run `-stop`. Another one does, and keeps the lease meanwhile.
-    if matches!(ended, WaitStatus::Signaled(..)) && args.stop.is_some() && notes.metadata()?.len() > 0 {
-        lead(&words, GuardSpec { only_clears: true, ..order }, None)?;
-    }
-    match children::status_of(ended).unwrap_or(1) {
+    match front::run(&words, order, args.timeout_ns)? {
         0 => Ok(()),
         status => Err(Failure::Status(status)),
-    }
-}
-
-/// Whether this process is the guard of a duty, or was started by one.
-pub(super) fn is_within_duty() -> bool {
-    let is_set = |name| std::env::var_os(name).is_some();
-    is_set("SERF_SELF_NAME") && (is_set(ORDER) || is_set(children::NAME))
-}
-
-/// Spawns a guard with these arguments and waits for it. Returns its status.
-fn lead(words: &[OsString], order: GuardSpec, wait_until: Option<Nanos>) -> io::Result<WaitStatus> {
-    prctl::set_child_subreaper(true).map_err(io::Error::from)?;
-    // A shell that has replaced itself by this program may have left children of its own.
-    let others = children::descendants(&[]);
-    let signals = Signals::take(false)?;
-    let (lifeline, pipe) = io::pipe()?;
-    fcntl_setfd(&lifeline, FdFlags::empty()).map_err(io::Error::from)?;
-    let mut guard = Command::new("/proc/self/exe");
-    guard.arg0(crate::args::PROGRAM).arg(GUARD).args(words);
-    guard.env(ORDER, GuardSpec { front: Some(lifeline.as_raw_fd()), ..order }.encode());
-    guard.env(WAIT_UNTIL, wait_until.map_or_default(|time| time.to_string()));
-    let guard = Pid::from_raw(guard.spawn()?.id().cast_signed());
-    drop(lifeline);
-    let ended = attend(guard, &signals, pipe);
-    if let WaitStatus::Signaled(_, signal, _) = ended {
-        end_all_but(&others);
-        if signal == Signal::SIGKILL {
-            let stderr = Stderr::new()?;
-            stderr.print(
-                "The guard was killed, and the command with it. The lock is released when its lease expires.",
-            );
-            stderr.finish(guard::FLUSH_TIMEOUT);
-        }
-    }
-    Ok(ended)
-}
-
-/// Forwards signals to the guard until it exits.
-fn attend(guard: Pid, signals: &Signals, mut pipe: PipeWriter) -> WaitStatus {
-    loop {
-        while let Some(heard) = signals.next() {
-            // Both fail only if the guard has just ended.
-            let _ = match heard {
-                Heard::Child => Ok(()),
-                Heard::Told(signal) => kill(guard, signal).map_err(io::Error::from),
-                // The command has got it from the terminal too. Only the guard knows whether there is one.
-                Heard::Typed(signal) => pipe.write_all(&[signal as u8]),
-            };
-        }
-        match waitpid(guard, Some(WaitPidFlag::WNOHANG)) {
-            Ok(WaitStatus::StillAlive) => {}
-            Ok(ended) => return ended,
-            Err(_) => return WaitStatus::Exited(guard, 1),
-        }
-        // An interrupted wait counts as a wait without a result.
-        let _ = poll(&mut [PollFd::new(signals, PollFlags::IN)], None);
-    }
-}
-
-/// Kills what a killed guard has left.
-fn end_all_but(others: &[children::Found]) {
-    let [mut pause, longest] = GONE;
-    loop {
-        let left = children::descendants(others);
-        if left.is_empty() {
-            return;
-        }
-        children::send_signal(&left, Signal::SIGKILL);
-        std::thread::sleep(pause);
-        pause = (pause * 2).min(longest);
     }
 }
 

@@ -5,24 +5,22 @@ mod watch;
 
 use std::io::Write;
 
-use villein_agent::render::members;
-use villein_agent::text::suggest::nearest;
+use villein_client::{Failure, Outcome, connect_as_serf, failed, warn};
 use villein_core::character::{remedy, trimmed};
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
+use villein_model::render::members;
+use villein_model::text::escape;
+use villein_model::text::suggest::nearest;
 use villein_rpc::Text;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Listing, Member, incomplete};
 
 use self::screen::Screen;
-use super::{
-    Failure, Format, Outcome, connect_as_serf, failed, format_named, print_line, serf_format, tag_filter,
-    warn,
-};
+use super::{Format, format_named, print_line, serf_format, tag_filter};
 use crate::args::MembersArgs;
 use crate::output;
 use crate::terminal::Terminal;
-use villein_agent::text::escape;
 
 /// Warning when the agent has lost the other members.
 const CUT_OFF: &str =

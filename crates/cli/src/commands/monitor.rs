@@ -6,13 +6,14 @@
 use std::fmt::Write as _;
 use std::io::Write;
 
+use villein_client::{Failure, Outcome, connect_as_serf, failed};
+use villein_model::text::escape;
 use villein_rpc::response::{Member, MemberEvent, QueryEvent, Record, TextMap, UserEvent};
 
-use super::{Failure, Outcome, connect_as_serf, failed, print_line};
+use super::print_line;
 use crate::args::MonitorArgs;
 use crate::interrupt::end_on_interrupt;
 use crate::terminal::{Colour, Terminal};
-use villein_agent::text::escape;
 use villein_core::gotext::quote;
 use villein_host::driver::console::handler_colours;
 

@@ -1,9 +1,9 @@
 //! `notify-test`: has the agent run its handlers of `problem` with a test message.
 
 use super::waiting::Reminder;
-use super::{Outcome, connect_without_secrets, failed};
 use crate::args::NotifyTestArgs;
 use std::io::Write;
+use villein_client::{Outcome, connect_without_secrets, failed};
 use villein_rpc::Request;
 
 pub(crate) fn run(args: &NotifyTestArgs, out: &mut impl Write) -> Outcome {

@@ -8,19 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use serde::{Serialize, Serializer};
-use villein_agent::text::escape;
-use villein_agent::text::gojson::{self, Lossy};
+use villein_client::{Failure, Outcome, connect_as_serf, error_text, failed, warn};
 use villein_core::expression::{Allowance, Extent, Refusal, anchored};
 use villein_core::gotext::quote;
 use villein_core::limits::QUERY_EXPRESSIONS_TEXT;
+use villein_model::text::escape;
+use villein_model::text::gojson::{self, Lossy};
 use villein_rpc::request::Query;
 use villein_rpc::response::{Member, QueryAnswer};
 use villein_rpc::{Client, RpcError, Text};
 
-use super::{
-    Answer, Failure, Format, Outcome, ask, connect_as_serf, error_text, failed, format_named, print_line,
-    shown, tag_filter, unknown_member, warn,
-};
+use super::{Answer, Format, ask, format_named, print_line, shown, tag_filter, unknown_member};
 use crate::args::QueryArgs;
 use crate::interrupt::end_on_interrupt;
 use crate::persona::Persona;

@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
+use villein_client::{Failure, Outcome, connect_as_serf, failed};
 use villein_rpc::Text;
 use villein_rpc::request::Query;
 use villein_rpc::response::{Member, QueryAnswer};
 
-use super::{Failure, Outcome, ask, connect_as_serf, failed, print_line, shown};
+use super::{ask, print_line, shown};
 use crate::args::ReachabilityArgs;
 use crate::interrupt::end_on_interrupt;
 use crate::terminal::Terminal;

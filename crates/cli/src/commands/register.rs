@@ -2,18 +2,18 @@
 
 use std::io::Write;
 
-use villein_agent::model::problem::listed;
-use villein_agent::model::remedy::argument;
-use villein_agent::text::escape;
+use villein_client::catalog::Catalog;
+use villein_client::{
+    Failure, Outcome, OwnerCheck, connect, connect_quietly_with, connect_without_secrets, failed, warn,
+};
+use villein_model::problem::listed;
+use villein_model::remedy::argument;
+use villein_model::text::escape;
 use villein_rpc::instances::{Deregister, Register, RegisterCheck};
 use villein_rpc::response::TextMap;
 use villein_rpc::{Request, Text};
 
-use super::catalog::Catalog;
-use super::{
-    Failure, Outcome, OwnerCheck, connect, connect_quietly_with, connect_without_secrets, failed, tag_map,
-    warn,
-};
+use super::tag_map;
 use crate::args::{DeregisterArgs, RegisterArgs, RpcArgs, is_bare_tag};
 
 pub(crate) fn register(args: &RegisterArgs, out: &mut impl Write) -> Outcome {

@@ -12,8 +12,9 @@ mod text;
 use std::io::Write;
 use std::path::Path;
 
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, connect};
 use villein_host::fs::private_copies::StagedCopies;
+use villein_model::text::escape;
 use villein_rpc::reload::{
     CALLER_VARIABLE, CONFIG_INVALID, NEEDS_STAGING, PRIVATE_COPIES, Reload, ReloadReport, STAGED, call,
 };
@@ -23,7 +24,7 @@ use villein_rpc::{Client, RpcError};
 
 use self::progress::{Tracker, UNCHANGED};
 use super::config::CONFIG_DIR;
-use super::{Failure, Format, Outcome, connect, output_format, succeed};
+use super::{Format, output_format, succeed};
 use crate::args::ReloadArgs;
 
 const SERF_AGENT: &str = "This agent can neither preview a change nor report its result, because it is Serf. Nothing was \

@@ -8,36 +8,35 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Seek, Write};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
-use villein_host::fs::file_ops;
+use villein_client::catalog::Catalog;
+use villein_client::{
+    Failure, Outcome, OwnerCheck, connect, connect_quietly_with, connect_without_secrets, failed, warn,
+};
+use villein_config::entry::file::{self, ANY, MODE, PRIVATE_MODE, Plan};
+use villein_host::fs::{file_ops, files};
+use villein_model::host::Host;
+use villein_model::io::ChildStatus;
+use villein_model::io::processes::Observation;
+use villein_model::render::extras::{Extras, Lookup, Values};
+use villein_model::render::selector::{Choice, choose, omit_expelled};
+use villein_model::render::template::Template;
+use villein_model::render::{Form, OWN_PORT};
+use villein_model::text::escape;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use villein_agent::config::entry::file::{self, ANY, MODE, PRIVATE_MODE, Plan};
 use villein_agent::cx::child::timeout::failure;
 use villein_agent::features::files::update::{
     Change, Decision, Event, Program, Purpose, Rendered, Step, Target, Task, Update, Wanted,
 };
-use villein_agent::io::ChildStatus;
-use villein_agent::io::processes::Observation;
-use villein_agent::model::host::Host;
-use villein_agent::render::extras::{Extras, Lookup, Values};
-use villein_agent::render::selector::{Choice, choose, omit_expelled};
-use villein_agent::render::template::Template;
-use villein_agent::render::{Form, OWN_PORT};
-use villein_agent::text::escape;
 use villein_core::time::Instant;
-use villein_host::fs::files;
 use villein_rpc::kv::{KvReply, KvRequest};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{Member, incomplete};
 use villein_rpc::{Client, Text};
 
-use super::catalog::Catalog;
 use super::rtt::distance_of;
-use super::{
-    Failure, Outcome, OwnerCheck, connect, connect_quietly_with, connect_without_secrets, failed, for_stderr,
-    tag_filter, warn,
-};
+use super::{for_stderr, tag_filter};
 use crate::args::RenderArgs;
 
 pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {

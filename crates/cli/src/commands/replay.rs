@@ -11,18 +11,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use villein_agent::Heard;
-use villein_agent::config::{File, values};
-use villein_agent::io::{Clock, Input, Socket};
+use villein_agent::io::Input;
 use villein_agent::recording::{Build, End, Ending, Entry, MAGIC, Reader, SIGNATURE};
 use villein_agent::replay::{Replay, Stop};
-use villein_agent::text::time::time_text;
+use villein_client::{Failure, Outcome};
+use villein_config::{File, values};
 use villein_core::gotext::duration;
 use villein_core::note::Level;
 use villein_host::fs::path::{Dir, open_input};
 use villein_host::fs::recorder;
+use villein_model::io::{Clock, Socket};
+use villein_model::text::time::time_text;
 use villein_rpc::system::os_words;
 
-use super::{Failure, Outcome, members, monitor, print_line};
+use super::{members, monitor, print_line};
 use crate::args::ReplayArgs;
 
 /// Bytes that are read from a pipe or a device, which may never end. A recording of the default `record_limit` fits.

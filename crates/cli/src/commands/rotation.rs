@@ -13,12 +13,11 @@ use std::io::{Read, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, error_text, failed};
 use villein_core::crypto::{Key, RANDOM, newest};
+use villein_model::text::escape;
 use villein_rpc::client::KeyAnswer;
 use villein_rpc::{Client, RpcError, Text};
-
-use super::{Failure, Outcome, error_text, failed};
 
 /// Time for which a step waits for members that do not answer. Within it, a dead member is known as failed, and is not
 /// asked any more.

@@ -2,11 +2,12 @@
 
 use std::io::Write;
 
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, connect_as_serf, failed};
+use villein_model::text::escape;
 use villein_rpc::response::Coordinate;
 use villein_rpc::{Client, Text};
 
-use super::{Failure, Outcome, connect_as_serf, failed, print_line, suggest};
+use super::{print_line, suggest};
 use crate::args::RttArgs;
 use villein_core::gotext::quote;
 

@@ -3,19 +3,17 @@
 use std::io::Write;
 
 use villein_agent::client::instance_filter::{InstanceFilter, states};
-use villein_agent::model::service::job::{Job, JobState};
-use villein_agent::model::service::{Health, Instance, ServiceName, is_name};
-use villein_agent::render::instances::{self, Reasons};
-use villein_agent::text::escape;
-use villein_agent::text::suggest::nearest;
+use villein_client::catalog::Catalog;
+use villein_client::{Failure, Outcome, connect_without_secrets, failed, warn};
+use villein_model::render::instances::{self, Reasons};
+use villein_model::service::job::{Job, JobState};
+use villein_model::service::{Health, Instance, ServiceName, is_name};
+use villein_model::text::escape;
+use villein_model::text::suggest::nearest;
 use villein_rpc::instances::Dismiss;
 use villein_rpc::{Request, Text};
 
-use super::catalog::Catalog;
-use super::{
-    Failure, Format, Outcome, connect_without_secrets, failed, members, output_format, register, tag_filter,
-    unknown_member, warn,
-};
+use super::{Format, members, output_format, register, tag_filter, unknown_member};
 use crate::args::{ServicesArgs, is_bare_tag};
 use crate::habits::commands::service_action;
 use crate::terminal::{Colour, Terminal};
@@ -247,8 +245,8 @@ fn job_row(job: &Job<'_>) -> Vec<(String, Option<Colour>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use villein_agent::model::service::{SERVICES, Services};
     use villein_core::catalog::Lists;
+    use villein_model::service::{SERVICES, Services};
     use villein_rpc::response::Member;
 
     #[test]

@@ -6,18 +6,19 @@ mod summary;
 use std::io::Write;
 
 use unicode_width::UnicodeWidthStr;
-use villein_agent::config::lint::command::quoted;
-use villein_agent::io::Clock;
-use villein_agent::model::status_items::title;
 use villein_agent::ops::status;
-use villein_agent::text::escape;
-use villein_agent::text::time::time_text;
+use villein_client::{Failure, Outcome, connect_without_secrets, failed, warn};
+use villein_config::lint::command::quoted;
 use villein_core::time::Instant;
+use villein_model::io::Clock;
+use villein_model::status_items::title;
+use villein_model::text::escape;
+use villein_model::text::time::time_text;
 use villein_rpc::response::{Status, StatusFault, StatusItem, StatusList, refusal, verdict};
 use villein_rpc::{Client, RpcError, Text};
 
 use super::subject::Subject;
-use super::{Failure, Format, Outcome, connect_without_secrets, failed, output_format, suggest, warn};
+use super::{Format, output_format, suggest};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 

@@ -5,9 +5,9 @@
 
 mod duty;
 
-use villein_agent::model::status_items::title;
 use villein_agent::ops::status::count_problems;
-use villein_agent::text::escape;
+use villein_model::status_items::title;
+use villein_model::text::escape;
 use villein_rpc::response::{Finding, Status, StatusFault, StatusItem, Trace, verdict};
 use villein_rpc::{Client, RpcError, Text};
 

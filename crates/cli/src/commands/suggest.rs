@@ -2,15 +2,14 @@
 //!
 //! Invariant: members are only proposed. No command acts on them.
 
-use villein_agent::config::lint::{expression, name};
-use villein_agent::limits::PROBLEM_NAMES;
+use villein_client::warn;
+use villein_config::lint::{expression, name};
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
 use villein_core::member::WireAddr;
+use villein_model::limits::PROBLEM_NAMES;
 use villein_rpc::response::Member;
 use villein_rpc::{Client, Text};
-
-use super::warn;
 
 /// Warning for an unknown member name.
 pub(super) fn unknown_member(members: &[Member], name: &[u8]) -> Option<String> {

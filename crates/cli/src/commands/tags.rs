@@ -2,15 +2,16 @@
 
 use std::io::Write;
 
-use villein_agent::config::lint::command::quoted;
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, connect_as_serf, failed, warn};
+use villein_config::lint::command::quoted;
 use villein_core::character::trimmed;
 use villein_core::gotext::quote;
+use villein_model::text::escape;
 use villein_rpc::request::TagChange;
 use villein_rpc::response::TextMap;
 use villein_rpc::{RpcError, Text};
 
-use super::{Failure, Outcome, connect_as_serf, failed, tag_map, warn};
+use super::tag_map;
 use crate::args::TagsArgs;
 
 pub(crate) fn run(args: &TagsArgs, out: &mut impl Write) -> Outcome {

@@ -1,10 +1,10 @@
 //! `token`: prints a join token. Errors go to stderr, because the output is usually redirected to a file.
 
-use super::{Failure, Outcome, connect, failed, warn};
 use crate::args::TokenArgs;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use villein_agent::model::join_token::JoinToken;
+use villein_client::{Failure, Outcome, connect, failed, warn};
+use villein_model::join_token::JoinToken;
 use villein_rpc::enrollment::Token;
 use villein_rpc::{Client, Request};
 

@@ -7,19 +7,19 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use villein_agent::config::File;
-use villein_agent::config::decoder::{DecodeError, Decoded, decode};
-use villein_agent::config::diagnostic::{Diagnostic, Severity, key_errors};
-use villein_agent::config::lint::effect::{self, Located};
-use villein_agent::config::origins::Origins;
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome};
+use villein_config::File;
+use villein_config::decoder::{DecodeError, Decoded, decode};
+use villein_config::diagnostic::{Diagnostic, Severity, key_errors};
+use villein_config::lint::effect::{self, Located};
+use villein_config::origins::Origins;
 use villein_host::fs::config_dir::Listing;
 use villein_host::fs::files;
 use villein_host::preflight::validate::{Diagnostics, diagnose};
 use villein_host::preflight::warnings::exposed_secret;
+use villein_model::text::escape;
 
 use super::config::CONFIG_DIR;
-use super::{Failure, Outcome};
 use crate::args::ValidateArgs;
 use crate::terminal::Terminal;
 

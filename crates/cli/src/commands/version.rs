@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use super::Outcome;
+use villein_client::Outcome;
 
 /// Prints the release, and the protocol versions with the text of the reference program.
 pub(crate) fn run(out: &mut impl Write) -> Outcome {

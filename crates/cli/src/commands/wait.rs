@@ -6,12 +6,13 @@ use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::render::selector::{Choice, serves};
+use villein_client::catalog::Catalog;
+use villein_client::{Failure, Outcome, connect_without_secrets, failed, warn};
+use villein_model::render::selector::{Choice, serves};
 use villein_rpc::request::MemberFilter;
 use villein_rpc::{Client, RpcError};
 
-use super::catalog::Catalog;
-use super::{Failure, Outcome, connect_without_secrets, failed, tag_filter, warn};
+use super::tag_filter;
 use crate::args::WaitArgs;
 
 /// Polling interval.
@@ -65,7 +66,7 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
         }
         // Waiting does not help with an invalid expression, or with an agent that needs an upgrade.
         let is_in_vain = matches!(&counted, Err(Failure::Message(why))
-            if why.starts_with(NO_EXPRESSION) || why == super::AGENT_TOO_OLD.as_bytes());
+            if why.starts_with(NO_EXPRESSION) || why == villein_client::AGENT_TOO_OLD.as_bytes());
         if is_in_vain || limit.is_some_and(|limit| begin.elapsed() + PAUSE > limit) {
             let Ok(count) = counted else { return counted.map(drop) };
             writeln!(out, "{count}")?;

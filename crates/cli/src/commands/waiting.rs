@@ -1,10 +1,10 @@
 //! Has a command that takes a while say what it waits for.
 
-use super::warn;
 use std::io::{self, IsTerminal};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
+use villein_client::warn;
 
 /// Time for which a command may be silent.
 const SILENCE: Duration = Duration::from_secs(2);

@@ -7,20 +7,19 @@ pub(super) mod service;
 use std::io::Write;
 
 use serde::Serialize;
-use villein_agent::io::Clock;
 use villein_agent::ops::why::{DUTY_STATUS, HINT, unplanned_moves};
-use villein_agent::render::duties::{address_lines, addresses_json};
-use villein_agent::text::escape;
-use villein_agent::text::time::{iso_time, time_text};
+use villein_client::{Failure, Outcome, connect_without_secrets, failed, warn};
 use villein_core::time::Instant;
+use villein_model::io::Clock;
+use villein_model::render::duties::{address_lines, addresses_json};
+use villein_model::text::escape;
+use villein_model::text::time::{iso_time, time_text};
 use villein_rpc::request::Why;
 use villein_rpc::response::{Account, Trace};
 use villein_rpc::{Client, Request, RpcError, Text};
 
 use self::service::Explanation;
-use super::{
-    Failure, Format, Outcome, connect_without_secrets, doctor, failed, output_format, suggest, warn,
-};
+use super::{Format, doctor, output_format, suggest};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 

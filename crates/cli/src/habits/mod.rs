@@ -7,7 +7,7 @@ pub(crate) mod commands;
 pub(crate) mod flags;
 pub(crate) mod topics;
 
-use villein_agent::text::suggest::nearest;
+use villein_model::text::suggest::nearest;
 
 const SERF_COMMANDS: &str =
     "agent event force-leave info join keygen keys leave members monitor query reachability rtt tags version";

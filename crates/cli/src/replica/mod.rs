@@ -35,7 +35,7 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
         [directory] => serve(Path::new(directory)),
         _ => Err("only an agent starts a replica".to_owned()),
     };
-    exit.inspect_err(|why| crate::commands::warn(why)).is_err().into()
+    exit.inspect_err(|why| villein_client::warn(why)).is_err().into()
 }
 
 fn serve(directory: &Path) -> Exit {

@@ -3,10 +3,10 @@
 use crate::support::transcript::{Case, Shell};
 use std::path::{Path, PathBuf};
 use std::{env, fs};
-use villein_agent::config::raw::{
+use villein_config::raw::{
     RawCheck, RawDuty, RawFile, RawKvToken, RawService, RawServiceCheck, Record, all_settings,
 };
-use villein_agent::config::{File, Setting};
+use villein_config::{File, Setting};
 
 /// A file of the repository.
 fn page(path: &str) -> String {
@@ -143,7 +143,7 @@ fn configuration_page_lists_all_settings() {
 fn problems_page_explains_all_codes() {
     let page = page("docs/reference/problems.md");
     let (introduction, _) = page.split_once(" -->\n\n").expect("a comment ends the introduction");
-    let wanted = format!("{introduction} -->\n\n{}", villein_agent::model::problem::reference());
+    let wanted = format!("{introduction} -->\n\n{}", villein_model::problem::reference());
     if env::var_os("VILLEIN_WRITE_DOCS").is_some() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/problems.md");
         fs::write(path, &wanted).expect("the sources can be written");

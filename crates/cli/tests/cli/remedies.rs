@@ -1,8 +1,8 @@
 //! Every remedy and every shipped alert names something to type, and the commands, flags and guides that they name exist.
 
 use std::path::Path;
-use villein_agent::config::lint;
-use villein_agent::model::remedy;
+use villein_config::lint;
+use villein_model::remedy;
 
 const ALERTS: &str = include_str!("../../../dist/examples/monitoring/villein.rules.yml");
 

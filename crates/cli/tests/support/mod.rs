@@ -18,7 +18,7 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 use villein_rpc::Request;
 use villein_rpc::request::{Handshake, UserEvent};
@@ -36,10 +36,20 @@ pub(crate) enum Program {
 impl Program {
     pub(crate) fn path(self) -> &'static str {
         match self {
-            Program::Villein => env!("CARGO_BIN_EXE_villein"),
+            Program::Villein => binary(),
             Program::Serf => "serf",
         }
     }
+}
+
+/// The `villein` binary of this build. Cargo names it only to the tests of its own package, and `e2e` is another one.
+pub(crate) fn binary() -> &'static str {
+    static PATH: LazyLock<PathBuf> = LazyLock::new(|| {
+        let test = std::env::current_exe().expect("the test has a path");
+        let found = test.ancestors().map(|dir| dir.join("villein")).find(|path| path.is_file());
+        found.expect("the binary is built: run the tests with --workspace")
+    });
+    PATH.to_str().expect("the path is text")
 }
 
 thread_local! {

@@ -26,7 +26,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 use villein_agent::features::handlers::events_file;
-use villein_agent::io::{ChildId, Input, KeepOp, Process, SyncTarget};
+use villein_agent::io::{Input, SyncTarget};
+use villein_model::io::{ChildId, KeepOp, Process};
 
 /// An open events file with its content.
 #[derive(Debug)]

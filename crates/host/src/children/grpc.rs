@@ -5,7 +5,7 @@
 
 use loona_hpack::{Decoder, Encoder};
 use std::fmt;
-use villein_agent::io::probe::GrpcCall;
+use villein_model::io::probe::GrpcCall;
 
 /// Bytes of all frames that are read. It is the initial window of flow control, so no window has to be opened.
 const RESPONSE_BYTES: usize = 65_535;

@@ -45,7 +45,7 @@ use std::os::fd::{OwnedFd, RawFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use villein_agent::io::{CHILD_BEGINNING, CHILD_OUTPUT, ChildId, ChildStatus, Kill, Process, Program, Spawn};
+use villein_model::io::{CHILD_BEGINNING, CHILD_OUTPUT, ChildId, ChildStatus, Kill, Process, Program, Spawn};
 use villein_rpc::system::os_words;
 
 /// Starts children, up to [`limits::CHILDREN`] at once.
@@ -139,8 +139,8 @@ impl Children {
     }
 
     /// Carries out a probe, which takes the place of a child. `Err` says why that is not possible.
-    pub(crate) fn probe(&mut self, id: ChildId, probe: &villein_agent::io::Probe) -> Result<(), String> {
-        let villein_agent::io::Probe::Connect { host, port, request, longest } = probe;
+    pub(crate) fn probe(&mut self, id: ChildId, probe: &villein_model::io::Probe) -> Result<(), String> {
+        let villein_model::io::Probe::Connect { host, port, request, longest } = probe;
         if let Some(addr) = probe::literal(host, *port) {
             return self.queue_check(id, addr, Exchange::new(request), *longest);
         }
@@ -151,7 +151,7 @@ impl Children {
     pub(crate) fn probe_url(
         &mut self,
         id: ChildId,
-        probe: villein_agent::io::probe::UrlProbe,
+        probe: villein_model::io::probe::UrlProbe,
     ) -> Result<(), String> {
         match probe::plain_address(&probe) {
             Some(addr) => self.queue_check(id, addr, Exchange::of_url(&probe), probe.longest),

@@ -94,7 +94,7 @@ impl Waited {
 mod tests {
     use super::*;
     use crate::children::shell;
-    use villein_agent::io::Spawn;
+    use villein_model::io::Spawn;
 
     #[test]
     fn reaper_skips_known_children() {

@@ -8,10 +8,10 @@ use crate::net::{TlsOptions, listening, resolve, tls};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
-use villein_agent::io::http_response::ResponseReader;
-use villein_agent::io::probe::{UrlProbe, is_link_local};
-use villein_agent::io::tls::Validity;
-use villein_agent::io::{ChildId, ChildStatus, Probe};
+use villein_model::io::http_response::ResponseReader;
+use villein_model::io::probe::{UrlProbe, is_link_local};
+use villein_model::io::tls::Validity;
+use villein_model::io::{ChildId, ChildStatus, Probe};
 use villein_rpc::system::os_words;
 
 /// Performs a probe. Returns what it has found, or why it has failed.

@@ -14,7 +14,7 @@ use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
-use villein_agent::io::ChildId;
+use villein_model::io::ChildId;
 use villein_rpc::system::os_words;
 
 /// A probe that has not started.
@@ -179,7 +179,7 @@ mod tests {
     use futures_lite::future::block_on;
     use std::net::TcpListener;
     use std::time::Duration;
-    use villein_agent::io::ChildStatus;
+    use villein_model::io::ChildStatus;
 
     const LONG: Duration = Duration::from_mins(3);
 

@@ -19,8 +19,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use villein_agent::features::duties::guard::GUARD;
-use villein_agent::io::{PROGRAM_OUTPUT, Program};
+use villein_config::guard::GUARD;
+use villein_model::io::{PROGRAM_OUTPUT, Program};
 use villein_rpc::system::os_words;
 
 /// A program that runs.

@@ -20,7 +20,8 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
-use villein_agent::io::{ChildStatus, FileContents, Input};
+use villein_agent::io::Input;
+use villein_model::io::{ChildStatus, FileContents};
 use villein_rpc::system::os_words;
 
 /// The first argument of a replica. The second is its directory.

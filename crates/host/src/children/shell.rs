@@ -24,7 +24,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use villein_agent::io::Spawn;
+use villein_model::io::Spawn;
 
 const PATH: &CStr = c"/bin/sh";
 

@@ -7,10 +7,10 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, UdpSocket};
 use std::thread;
 use std::time::Duration;
-use villein_agent::io::Signal;
 use villein_core::rng::Rng;
 use villein_core::wire::message::{Alive, Message};
 use villein_core::wire::serf::{self, Batch, Codec};
+use villein_model::io::Signal;
 
 pub(super) const CHECKS: &[Check] = &[
     ("datagrams come in order, and none is lost while timers fire", in_order_and_none_lost),

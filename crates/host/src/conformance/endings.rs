@@ -17,8 +17,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fs, process, thread};
-use villein_agent::config::entry::handler::Handler;
-use villein_agent::io::Signal;
+use villein_config::entry::handler::Handler;
+use villein_model::io::Signal;
 use villein_rpc::request::Join;
 
 pub(super) const CHECKS: &[Check] = &[

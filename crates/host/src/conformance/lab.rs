@@ -21,14 +21,14 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use villein_agent::config::Settings;
-use villein_agent::io::Signal;
+use villein_config::Settings;
 use villein_core::config::{Config as NodeConfig, Profile};
 use villein_core::member::WireAddr;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::wire::message::{Ack, Message, Ping, StreamMessage};
 use villein_core::wire::serf::{self, Codec, Parts, Side, StreamReader};
+use villein_model::io::Signal;
 use villein_rpc::Client;
 
 /// Longest time that something that must happen may take on a busy machine.

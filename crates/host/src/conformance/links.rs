@@ -10,7 +10,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
 use std::rc::Rc;
 use std::thread;
-use villein_agent::io::{Conn, StreamId};
+use villein_model::io::{Conn, StreamId};
 
 const CONN: Conn = Conn::Rpc(1);
 

@@ -9,10 +9,10 @@ use std::io::{self, Write};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fs, process, thread};
-use villein_agent::config::entry::handler::Handler;
-use villein_agent::config::{Discover, Family};
-use villein_agent::io::Signal;
+use villein_config::entry::handler::Handler;
+use villein_config::{Discover, Family};
 use villein_core::mdns::{GROUP_V4, GROUP_V6, Via};
+use villein_model::io::Signal;
 use villein_rpc::request::UserEvent;
 
 pub(super) const CHECKS: &[Check] = &[

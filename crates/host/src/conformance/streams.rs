@@ -14,7 +14,7 @@ use std::iter;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
 use std::time::Instant;
-use villein_agent::config::Settings;
+use villein_config::Settings;
 use villein_core::rng::Rng;
 use villein_core::wire::message::{SerfMessage, StreamMessage};
 use villein_core::wire::serf::{decode_serf, decode_stream, encode_push_pull};

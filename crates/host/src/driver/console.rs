@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 use std::{env, thread};
-use villein_agent::config::LogFormat;
-use villein_agent::text::colours::Colours;
+use villein_config::LogFormat;
+use villein_model::text::colours::Colours;
 
 /// Prints pieces of text in order.
 #[derive(Debug)]

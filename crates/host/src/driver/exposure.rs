@@ -11,9 +11,9 @@ use std::io::{self, ErrorKind};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use villein_agent::config::decoder::decode;
-use villein_agent::io::FileOp;
-use villein_agent::io::secret_files::{InspectedFiles, SecretFiles};
+use villein_config::decoder::decode;
+use villein_model::io::FileOp;
+use villein_model::io::secret_files::{InspectedFiles, SecretFiles};
 use villein_rpc::reload::{CONFIG_DIR, PRIVATE_COPIES};
 use villein_rpc::system::os_words;
 

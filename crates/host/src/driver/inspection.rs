@@ -8,10 +8,10 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use villein_agent::config::File;
 use villein_agent::io::Input;
-use villein_agent::io::preflight::{PreflightRequest, ReviewRequest};
-use villein_agent::io::secret_files::SecretFiles;
+use villein_config::File;
+use villein_model::io::preflight::{PreflightRequest, ReviewRequest};
+use villein_model::io::secret_files::SecretFiles;
 
 #[derive(Debug)]
 pub(super) enum Inspection {

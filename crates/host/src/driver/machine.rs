@@ -13,7 +13,8 @@ use crate::net::aliases;
 use crate::net::resolve::Resolver;
 use crate::net::unix_requests::UnixRequests;
 use std::collections::{BTreeMap, VecDeque};
-use villein_agent::io::{Action, ChildId, ChildStatus, Conn, ConnOp, Input, Process, Program, Socket};
+use villein_agent::io::{Action, Input};
+use villein_model::io::{ChildId, ChildStatus, Conn, ConnOp, Process, Program, Socket};
 use villein_rpc::system::os_words;
 
 /// Everything that actions work on, except the network.

@@ -46,8 +46,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 use villein_agent::Agent;
-use villein_agent::io::{Action, Conn, ConnEvent, Input, Outbox, Printed, ProcessEnv, Socket};
+use villein_agent::io::{Action, Input, Outbox};
 use villein_core::time::Instant as Virtual;
+use villein_model::io::{Conn, ConnEvent, Printed, ProcessEnv, Socket};
 use villein_rpc::system::os_words;
 
 /// Exit status that a shell shows for a program ended by SIGPIPE. The agent ends with it when no program reads its
@@ -552,12 +553,12 @@ mod tests {
     use std::future::Future;
     use std::pin::pin;
     use std::task::{Context, Waker};
-    use villein_agent::config::{Discover, Family};
-    use villein_agent::io::{
-        ChildId, ChildStatus, ConfigFile, Contents, Kill, SaveId, Signal, Sink, Spawn, StoreOp,
-    };
+    use villein_config::{Discover, Family};
     use villein_core::mdns::{GROUP_V4, Via};
     use villein_core::snapshot::Snapshot as SnapshotContents;
+    use villein_model::io::{
+        ChildId, ChildStatus, ConfigFile, Contents, Kill, SaveId, Signal, Sink, Spawn, StoreOp,
+    };
 
     /// Network that refuses every datagram, and records those and the connections that were ended.
     #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
-use villein_agent::io::mounts::{CopyState, FoundMounts, MountedCopy};
+use villein_model::io::mounts::{CopyState, FoundMounts, MountedCopy};
 
 /// Hexadecimal digits of a container's ID, and of its usual abbreviation.
 const ID_LENGTH: usize = 64;

@@ -5,7 +5,7 @@
 use crate::inbox::{Arrival, ConnArrival, Inbox, Queued};
 use crate::limits;
 use std::collections::VecDeque;
-use villein_agent::io::Conn;
+use villein_model::io::Conn;
 
 #[derive(Debug, Default)]
 pub(super) struct Postponed(VecDeque<(Conn, ConnArrival)>);

@@ -12,7 +12,8 @@ use crate::os::process::is_ignored;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
 use std::{io, thread};
-use villein_agent::io::{Input, Signal};
+use villein_agent::io::Input;
+use villein_model::io::Signal;
 
 /// Starts to turn SIGINT, SIGTERM, SIGHUP and SIGUSR1 into arrivals; they no longer kill the process. SIGUSR2 only
 /// reaches a driver, as the news of a rejected reload.

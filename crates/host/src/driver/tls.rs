@@ -5,7 +5,7 @@ use crate::net::tls_server::TlsServer;
 use std::sync::Arc;
 use std::{io, thread};
 use villein_agent::io::Input;
-use villein_agent::io::tls::{TlsFiles, TlsOutcome};
+use villein_model::io::tls::{TlsFiles, TlsOutcome};
 use villein_rpc::system::os_words;
 
 #[derive(Debug)]

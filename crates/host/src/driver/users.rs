@@ -10,7 +10,7 @@ use crate::os::accounts;
 use crate::os::worker::Worker;
 use nix::unistd::Uid;
 use std::thread;
-use villein_agent::io::Conn;
+use villein_model::io::Conn;
 
 /// Answers questions about the users of clients.
 #[derive(Debug)]

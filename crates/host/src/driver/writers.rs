@@ -21,23 +21,22 @@ use crate::os::readers::Observer;
 use crate::os::worker::{Ending, Worker, thread_named};
 use crate::preflight::lints;
 use std::collections::BTreeMap;
-use villein_agent::io::mounts::{FoundMounts, MountGap};
-use villein_agent::io::ownership::Ownership;
-use villein_agent::io::preflight::{PreflightRequest, ReviewRequest};
-use villein_agent::io::processes::{Gap, Observation};
-use villein_agent::io::secret_files::SecretFiles;
-use villein_agent::io::{Overwrite, SyncTarget, Tail};
+use villein_agent::io::{Input, Outbox, Overwrite, SyncTarget, Tail};
+use villein_config::File;
+use villein_model::io::mounts::{FoundMounts, MountGap};
+use villein_model::io::ownership::Ownership;
+use villein_model::io::preflight::{PreflightRequest, ReviewRequest};
+use villein_model::io::processes::{Gap, Observation};
+use villein_model::io::secret_files::SecretFiles;
+use villein_model::io::{
+    ChildId, Clock, FileContents, FileId, FileOp, KeepOp, OwnedFileOp, SaveId, ServiceState, Sink, StoreOp,
+};
 
 use std::io;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
-use villein_agent::config::File;
-use villein_agent::io::{
-    ChildId, Clock, FileContents, FileId, FileOp, Input, KeepOp, Outbox, OwnedFileOp, SaveId, ServiceState,
-    Sink, StoreOp,
-};
 use villein_agent::recording::Header;
 use villein_core::text::Secret;
 use villein_rpc::system::os_words;
@@ -451,7 +450,7 @@ mod tests {
     use std::net::UdpSocket;
     use std::thread;
     use std::time::Duration;
-    use villein_agent::io::ConfigFile;
+    use villein_model::io::ConfigFile;
 
     const PATIENCE: Duration = Duration::from_mins(1);
 

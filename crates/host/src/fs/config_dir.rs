@@ -12,7 +12,7 @@ use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
-use villein_agent::config::kept::kept_keys;
+use villein_config::kept::kept_keys;
 
 /// Beginnings of names that programs give to files of their own, and the reason for such files.
 const LEFT: [(&[u8], &str); 2] =

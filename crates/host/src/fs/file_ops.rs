@@ -13,7 +13,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use villein_agent::features::files::update::sidecars::is_sidecar;
-use villein_agent::io::{FileOp, Overwrite, Tail};
+use villein_agent::io::{Overwrite, Tail};
+use villein_model::io::FileOp;
 
 /// Does something with a file that other programs read. Returns the contents of a file that was read, if it exists, or
 /// that somebody else has changed, so that it was not replaced.
@@ -104,7 +105,7 @@ mod tests {
     use crate::fs::files::tests::TempDir;
     use crate::os::alone::alone;
     use std::fs::{self, File};
-    use villein_agent::io::FileContents;
+    use villein_model::io::FileContents;
 
     #[test]
     fn append_refuses_a_file_that_is_missing_changed_or_linked() {

@@ -14,7 +14,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use villein_agent::io::ConfigFile;
+use villein_model::io::ConfigFile;
 use villein_rpc::system::os_words;
 
 /// Configuration files with their content.

@@ -14,8 +14,8 @@ use std::fs::{File, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
-use villein_agent::io::FileOp;
-use villein_agent::io::ownership::Ownership;
+use villein_model::io::FileOp;
+use villein_model::io::ownership::Ownership;
 
 pub(crate) fn uid(name: &str) -> Result<u32, String> {
     let found = user_named(name).ok().flatten().map(|user| user.uid.as_raw());
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
     use crate::fs::files::tests::TempDir;
     use std::fs;
-    use villein_agent::io::Contents;
+    use villein_model::io::Contents;
 
     #[test]
     fn mode_narrows_an_existing_file_and_never_widens_one() {

@@ -12,7 +12,7 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use villein_agent::io::ConfigFile;
+use villein_model::io::ConfigFile;
 use villein_rpc::reload::STAGED;
 use villein_rpc::system::os_words;
 

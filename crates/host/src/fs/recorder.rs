@@ -18,8 +18,9 @@ use std::io::{self, Read, Write};
 use std::panic;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use villein_agent::io::{Clock, Input, Outbox};
+use villein_agent::io::{Input, Outbox};
 use villein_agent::recording::{Build, End, Header, SIGNATURE, Scribe};
+use villein_model::io::Clock;
 
 /// Size limit of a recording when the operator sets none, in MiB: enough for days of a small cluster, or hours of a
 /// large one.
@@ -241,8 +242,8 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
     use std::thread;
     use std::time::{Duration, Instant};
-    use villein_agent::config::{HostFacts, Sources};
     use villein_agent::recording::{self, MAGIC, Reader, RecordedConfig};
+    use villein_config::{HostFacts, Sources};
     use villein_core::time::Instant as Virtual;
 
     const CLOCK: Clock = Clock { now: Virtual::ORIGIN, unix_seconds: 0, offset_seconds: 0 };

@@ -22,7 +22,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Instant;
-use villein_agent::io::{Input, StoreOp, SyncTarget};
+use villein_agent::io::{Input, SyncTarget};
+use villein_model::io::StoreOp;
 
 /// What differs between the files that are written like a snapshot.
 #[derive(Clone, Copy, Debug)]

@@ -8,7 +8,7 @@
 
 use crate::net::resolve::lookup;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use villein_agent::config::entry::join::check_host;
+use villein_config::entry::join::check_host;
 use villein_rpc::system::port_number;
 use villein_text::address::split_port;
 

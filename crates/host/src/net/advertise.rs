@@ -16,7 +16,7 @@
 //! A bridge that only connects the containers or virtual machines of this host has the same address on every host, and is
 //! chosen only if the default route or the way to a seed leads through it.
 
-pub(crate) use villein_agent::model::network::is_private;
+pub(crate) use villein_model::network::is_private;
 
 use crate::net::interface::{InterfaceAddr, is_link_local};
 use crate::net::routes::floating_default_metrics;

@@ -4,7 +4,7 @@
 
 use crate::net::interface;
 use crate::os::machine::host_name;
-use villein_agent::io::probe::Aliases;
+use villein_model::io::probe::Aliases;
 
 /// The aliases of this host.
 pub fn find() -> Aliases {

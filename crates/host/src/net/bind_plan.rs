@@ -14,7 +14,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::thread;
 use std::time::Instant;
-use villein_agent::config::{File, RPC_ADDR};
+use villein_config::{File, RPC_ADDR};
 use villein_core::member::WireAddr;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;

@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
-use villein_agent::io::Socket;
+use villein_model::io::Socket;
 
 /// Sends of one datagram. Each may meet one earlier error.
 const SENDS: usize = 3;

@@ -17,7 +17,7 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use villein_agent::io::Socket;
+use villein_model::io::Socket;
 
 /// Name of all sockets in the store. Later releases look for it too.
 const NAME: &str = "villein-dns";

@@ -8,10 +8,10 @@ use crate::net::netlink::Netlink;
 use nix::net::if_::if_nametoindex;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
-use villein_agent::config::File;
-use villein_agent::config::merge::{MergedSources, merge};
-use villein_agent::io::ConfigFile;
+use villein_config::File;
+use villein_config::merge::{MergedSources, merge};
 use villein_core::text::Text;
+use villein_model::io::ConfigFile;
 
 /// One address of one interface.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use villein_agent::io::conn::CATALOG_PEER;
+use villein_model::io::conn::CATALOG_PEER;
 use villein_rpc::system::os_words;
 
 /// Mark before the path of a Unix socket.

@@ -13,7 +13,7 @@ use nix::errno::Errno;
 use socket2::{Domain, InterfaceIndexOrAddress, Protocol, SockAddr, SockRef, Socket as Raw, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use villein_agent::config::Family;
+use villein_config::Family;
 use villein_core::mdns::{GROUP_V4, GROUP_V6, Via};
 use villein_rpc::system::os_words;
 

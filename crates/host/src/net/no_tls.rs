@@ -1,6 +1,6 @@
 //! Replaces `tls.rs` in a build without the feature `tls`.
 
-use villein_agent::io::tls::Validity;
+use villein_model::io::tls::Validity;
 
 pub(crate) fn connect<S>(
     _stream: S,

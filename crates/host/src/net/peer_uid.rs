@@ -9,7 +9,7 @@ use crate::limits;
 use nix::unistd::Uid;
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
-use villein_agent::io::Caller;
+use villein_model::io::Caller;
 use villein_rpc::sockets::{self, Found, Sockets};
 
 /// User number that stands for every user whom the namespace of this process does not know.

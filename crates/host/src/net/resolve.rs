@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Instant;
-use villein_agent::io::{Lookup, ResolveId};
+use villein_model::io::{Lookup, ResolveId};
 use villein_rpc::system::{literal, os_words};
 
 #[derive(Debug)]

@@ -13,8 +13,8 @@ use nix::libc;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::mpsc;
 use std::thread;
-use villein_agent::model::floating::{KernelRoute, MAIN_TABLE};
 use villein_core::text::Text;
+use villein_model::floating::{KernelRoute, MAIN_TABLE};
 
 /// The hosts that show on which network the cluster is.
 #[derive(Clone, Debug, Default)]

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Instant;
-use villein_agent::io::Sink;
+use villein_model::io::Sink;
 use villein_rpc::system::os_words;
 
 /// Addresses of the configured sinks.

@@ -7,7 +7,7 @@ use crate::port::Port;
 use std::net::UdpSocket;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::net::UnixStream;
-use villein_agent::io::Socket;
+use villein_model::io::Socket;
 
 /// Bound, non-blocking sockets.
 #[derive(Debug)]

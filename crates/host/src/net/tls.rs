@@ -18,7 +18,7 @@ use rustls::{
 use std::io::{self, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use villein_agent::io::tls::Validity;
+use villein_model::io::tls::Validity;
 use villein_rpc::system::os_words;
 
 /// The first second of the year 10000, which no certificate can name.

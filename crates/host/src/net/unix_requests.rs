@@ -15,7 +15,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
-use villein_agent::io::{FileContents, Input};
+use villein_agent::io::Input;
+use villein_model::io::FileContents;
 use villein_rpc::system::os_words;
 
 /// Bytes that are read at once.

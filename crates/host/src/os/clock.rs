@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use nix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};
-use villein_agent::io::Clock as Reading;
 use villein_core::time::Instant as Virtual;
+use villein_model::io::Clock as Reading;
 
 /// Reads both clocks.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use std::env::consts;
 use std::fs;
 use std::os::fd::{BorrowedFd, RawFd};
 use std::thread;
-use villein_agent::config::Machine;
+use villein_config::Machine;
 
 /// The host name; `localhost` if there is none.
 pub fn host_name() -> String {

@@ -11,7 +11,7 @@ use std::io::{self, Read};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use villein_agent::io::mounts::MountGap;
+use villein_model::io::mounts::MountGap;
 
 /// The kernel gives its first PID namespace a fixed number.
 const HOST_PID_NAMESPACE: &str = "pid:[4026531836]";

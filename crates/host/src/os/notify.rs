@@ -22,8 +22,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::Command;
 use std::time::Duration;
-use villein_agent::config;
-use villein_agent::io::ServiceState;
+use villein_config as config;
+use villein_model::io::ServiceState;
 use villein_rpc::system::os_words;
 
 /// Variable with the address of the service manager.
@@ -179,7 +179,7 @@ mod tests {
     use crate::net::sinks::Sinks;
     use nix::time::{ClockId, clock_gettime};
     use std::os::unix::net::UnixStream;
-    use villein_agent::io::Sink;
+    use villein_model::io::Sink;
 
     const PATIENCE: Duration = Duration::from_mins(1);
 

@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use villein_agent::io::Process;
+use villein_model::io::Process;
 
 /// Describes a process that runs, or has ended and is not reaped. `output` is the agent's end of its output, and `trace`
 /// the path of its trace.

@@ -6,14 +6,14 @@ use super::lints::is_called_serf;
 use crate::fs::files;
 use crate::fs::snapshot::Snapshot;
 use std::path::{Path, PathBuf};
-use villein_agent::config::File;
-use villein_agent::config::enrollment::{
+use villein_config::File;
+use villein_config::enrollment::{
     Enrollment, KeyringOrigin, LABEL_CONFLICT, NewKey, keyring_path, snapshot_path,
 };
-use villein_agent::model::join_token::JoinToken;
-use villein_agent::text::secrets::hide_key_as_path;
 use villein_core::crypto::Key;
 use villein_core::snapshot::Restored;
+use villein_model::join_token::JoinToken;
+use villein_model::text::secrets::hide_key_as_path;
 use xxhash_rust::xxh64::xxh64;
 
 /// The enrollment with which an agent would start.

@@ -3,12 +3,12 @@
 //! Invariant: it only reads the kernel's state.
 
 use crate::net::floating::Kernel;
-use villein_agent::config::File;
-use villein_agent::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::config::entry::duty::address_groups;
-use villein_agent::features::duties::guard::Obstacle;
-use villein_agent::io::preflight::AddressObstacle;
-use villein_agent::model::floating::{AddressGroup, KernelEvent, KernelRequest, NetworkState};
+use villein_config::File;
+use villein_config::diagnostic::{Diagnostic, Severity};
+use villein_config::entry::duty::address_groups;
+use villein_model::floating::placement::Obstacle;
+use villein_model::floating::{AddressGroup, KernelEvent, KernelRequest, NetworkState};
+use villein_model::io::preflight::AddressObstacle;
 
 /// Warns of each address that no interface can carry. The privileges of the caller do not matter.
 pub(super) fn diagnose(file: &File) -> Vec<Diagnostic> {

@@ -7,9 +7,9 @@ use super::enrollment::state_file;
 use crate::fs::files;
 use crate::fs::snapshot::Snapshot;
 use std::path::Path;
-use villein_agent::config::enrollment::{Enrollment, snapshot_path};
-use villein_agent::config::kept::kept_keys;
-use villein_agent::config::{File, values};
+use villein_config::enrollment::{Enrollment, snapshot_path};
+use villein_config::kept::kept_keys;
+use villein_config::{File, values};
 use villein_core::crypto::Key;
 use villein_core::snapshot::Snapshot as SnapshotContents;
 

@@ -1,4 +1,4 @@
-//! Adds the [lints](villein_agent::config::lint) that depend on this machine.
+//! Adds the [lints](villein_config::lint) that depend on this machine.
 //!
 //! The start, a reload and `validate` share them. Invariant: nothing is run or changed, and no host name is resolved.
 
@@ -12,19 +12,19 @@ use nix::unistd::Uid;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
-use villein_agent::config::File;
-use villein_agent::config::decoder::{Problem, decode};
-use villein_agent::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::config::entry::exec;
-use villein_agent::config::lint::command::Line;
-use villein_agent::config::lint::effect::{self, Located};
-use villein_agent::config::lint::{self, Flaw, Kind, Value};
-use villein_agent::config::origins::Origins;
-use villein_agent::config::raw::RawFile;
-use villein_agent::io::ConfigFile;
-use villein_agent::limits::REMARKS;
-use villein_agent::render::template::Template;
+use villein_config::File;
+use villein_config::decoder::{Problem, decode};
+use villein_config::diagnostic::{Diagnostic, Severity};
+use villein_config::entry::exec;
+use villein_config::lint::command::Line;
+use villein_config::lint::effect::{self, Located};
+use villein_config::lint::{self, Flaw, Kind, Value};
+use villein_config::origins::Origins;
+use villein_config::raw::RawFile;
 use villein_core::text::Text;
+use villein_model::io::ConfigFile;
+use villein_model::limits::REMARKS;
+use villein_model::render::template::Template;
 
 /// Lints merged settings. `is_here` says that their agent runs on this machine.
 pub(super) fn of(file: &File, is_here: bool) -> Vec<Diagnostic> {

@@ -10,17 +10,17 @@ use crate::net::sinks;
 use crate::os::machine;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
-use villein_agent::config::entry::handler::Handler;
-use villein_agent::config::values::{self as check, Given};
-use villein_agent::config::{Family, File, Runtime, kept};
 use villein_agent::features::handlers::events_file::is_events_file;
-use villein_agent::text::secrets::hide_key_as_path;
+use villein_config::entry::handler::Handler;
+use villein_config::values::{self as check, Given};
+use villein_config::{Family, File, Runtime, kept};
 use villein_core::config::Config as NodeConfig;
 use villein_core::crypto::Keyring;
 use villein_core::member::{Tags, WireAddr};
 use villein_core::note::Level;
 use villein_core::snapshot::is_snapshot;
 use villein_core::text::Text;
+use villein_model::text::secrets::hide_key_as_path;
 use villein_rpc::system::os_words;
 
 /// Settings that have passed their checks.

@@ -9,14 +9,14 @@ use crate::net::interface;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use villein_agent::config::File;
-use villein_agent::config::decoder::{Problem, decode};
-use villein_agent::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::config::lint::check::never_failing;
-use villein_agent::config::lists::Lists;
-use villein_agent::config::origins::Origins;
-use villein_agent::io::ConfigFile;
-use villein_agent::io::preflight::{Preflight, PreflightRequest, SettingError};
+use villein_config::File;
+use villein_config::decoder::{Problem, decode};
+use villein_config::diagnostic::{Diagnostic, Severity};
+use villein_config::lint::check::never_failing;
+use villein_config::lists::Lists;
+use villein_config::origins::Origins;
+use villein_model::io::ConfigFile;
+use villein_model::io::preflight::{Preflight, PreflightRequest, SettingError};
 use villein_rpc::reload::{PRIVATE_COPIES, STAGED};
 
 /// `Err` is the message for the operator.

@@ -9,9 +9,9 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use villein_agent::Agent;
-use villein_agent::config::File;
-use villein_agent::io::FileContents;
-use villein_agent::io::preflight::{Review, ReviewRequest, StoredRefusal};
+use villein_config::File;
+use villein_model::io::FileContents;
+use villein_model::io::preflight::{Review, ReviewRequest, StoredRefusal};
 
 pub(crate) fn run(request: &ReviewRequest, flags: &File) -> Review {
     let paths: Vec<PathBuf> = request.paths.iter().map(|path| OsStr::from_bytes(path).into()).collect();

@@ -8,8 +8,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
-use villein_agent::config::lint::command::{Line, required_programs};
-use villein_agent::config::lint::shebang::{self, Needed};
+use villein_config::lint::command::{Line, required_programs};
+use villein_config::lint::shebang::{self, Needed};
 use villein_rpc::system::os_words;
 
 /// Programs whose first argument is a script, each with whether a carriage return in the script does harm.

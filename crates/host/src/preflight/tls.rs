@@ -3,8 +3,8 @@
 use crate::fs::path::is_below_other_user;
 use crate::net::tls_server;
 use std::path::PathBuf;
-use villein_agent::config::File;
-use villein_agent::config::diagnostic::{Diagnostic, Severity};
+use villein_config::File;
+use villein_config::diagnostic::{Diagnostic, Severity};
 
 pub(super) fn diagnose(config: &File) -> Vec<Diagnostic> {
     let is_generated = |path: &PathBuf| config.files.iter().any(|file| file.path.as_ref() == Some(path));

@@ -16,11 +16,11 @@ use crate::net::listener::{UNIX, check_place};
 use crate::net::{bind_plan, multicast, resolve, sinks};
 use crate::os::machine;
 use std::path::Path;
-use villein_agent::config::diagnostic::{Diagnostic, Severity, key_errors};
-use villein_agent::config::entry::join;
-use villein_agent::config::{Family, File, RPC_ADDR, kept, values as check};
-use villein_agent::render::template::{self, Template};
+use villein_config::diagnostic::{Diagnostic, Severity, key_errors};
+use villein_config::entry::join;
+use villein_config::{Family, File, RPC_ADDR, kept, values as check};
 use villein_core::text::Text;
+use villein_model::render::template::{self, Template};
 
 /// Everything that is wrong with the settings of an agent.
 #[derive(Debug, Default)]

@@ -8,12 +8,12 @@ use crate::net::address::HostPort;
 use crate::net::listener::UNIX;
 use std::net::IpAddr;
 use std::path::Path;
-use villein_agent::config::File;
-use villein_agent::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::config::raw::{Record, Slot};
-use villein_agent::text::secrets::hide_key_as_path;
+use villein_config::File;
+use villein_config::diagnostic::{Diagnostic, Severity};
+use villein_config::raw::{Record, Slot};
 use villein_core::text::Text;
 use villein_core::{character, limits};
+use villein_model::text::secrets::hide_key_as_path;
 
 /// Warning about a file with a key or a token.
 const EXPOSED: &str = "the file is world-readable and contains a key or token that gives access to the cluster: run chmod o-r on it";

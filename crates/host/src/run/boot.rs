@@ -19,11 +19,11 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, SocketAddrV6, UdpSocket};
 use villein_agent::Agent;
-use villein_agent::config::Settings;
-use villein_agent::config::setup::Setup;
-use villein_agent::io::Socket;
 use villein_agent::recording::{Header, RecordedConfig};
+use villein_config::Settings;
+use villein_config::setup::Setup;
 use villein_core::snapshot::Snapshot as SnapshotContents;
+use villein_model::io::Socket;
 use villein_rpc::system::os_words;
 
 /// An agent that has had no input yet, with its bound, non-blocking sockets.

@@ -23,7 +23,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, ready};
-use villein_agent::io::Conn;
+use villein_model::io::Conn;
 use villein_rpc::system::os_words;
 
 /// All connections that the driver can reach, on one event loop.

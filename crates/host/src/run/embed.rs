@@ -24,11 +24,11 @@ use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use villein_agent::Agent;
-use villein_agent::config::kept::kept_keys;
-use villein_agent::config::setup::Setup;
-use villein_agent::config::{HostFacts, Sources, values};
-use villein_agent::io::{ProcessEnv, Socket};
+use villein_config::kept::kept_keys;
+use villein_config::setup::Setup;
+use villein_config::{HostFacts, Sources, values};
 use villein_core::crypto::Keyring;
+use villein_model::io::{ProcessEnv, Socket};
 use villein_rpc::system::os_words;
 
 /// Why an agent cannot start. Each has a message for people.

@@ -12,9 +12,9 @@ use crate::preflight::plan::check_snapshot;
 use std::fs::TryLockError;
 use std::path::Path;
 use std::{io, thread};
-use villein_agent::config::enrollment::{Discard, Enrollment, KeyringOrigin, keyring_path, snapshot_path};
-use villein_agent::config::values::{binds_private, keyring, keyring_text};
-use villein_agent::config::{File, UNJOINED_EXTENSION};
+use villein_config::enrollment::{Discard, Enrollment, KeyringOrigin, keyring_path, snapshot_path};
+use villein_config::values::{binds_private, keyring, keyring_text};
+use villein_config::{File, UNJOINED_EXTENSION};
 
 /// The records of a snapshot that describe this host, and not its cluster.
 const HOST_RECORDS: [&[u8]; 3] = [b"# owner: ", b"# drained: ", b"# own-tags: "];

@@ -17,7 +17,7 @@ use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use villein_agent::io::Conn;
+use villein_model::io::Conn;
 
 /// Dropping it ends all unfinished handshakes.
 pub(super) struct Handshakes<L: EventLoop> {

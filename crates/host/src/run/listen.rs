@@ -12,7 +12,7 @@ use crate::preflight::plan::FAILED;
 use crate::run::rebind::{Optional, Rebinder, Taken};
 use std::collections::BTreeSet;
 use std::io;
-use villein_agent::config::{Family, File, RPC_ADDR};
+use villein_config::{Family, File, RPC_ADDR};
 use villein_core::note::Level;
 use villein_core::text::Text;
 

@@ -13,10 +13,10 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
-use villein_agent::config::enrollment::may_have_store;
-use villein_agent::config::{File, HEALTH_EXTENSION};
-use villein_agent::io::{ProcessEnv, Service};
+use villein_config::enrollment::may_have_store;
+use villein_config::{File, HEALTH_EXTENSION};
 use villein_core::text::Text;
+use villein_model::io::{ProcessEnv, Service};
 use xxhash_rust::xxh64::xxh64;
 
 /// Directory where neither the settings nor systemd name one.

@@ -13,7 +13,7 @@ use crate::port::Port;
 use std::io;
 use std::sync::mpsc;
 use std::thread;
-use villein_agent::io::Socket;
+use villein_model::io::Socket;
 
 /// Way to the driver.
 #[derive(Clone, Debug)]

@@ -35,8 +35,8 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Instant;
 use villein_agent::api::consul::CONSUL_CONN;
-use villein_agent::io::{Caller, Conn, Socket};
 use villein_core::mdns::Via;
+use villein_model::io::{Caller, Conn, Socket};
 use villein_rpc::system::os_words;
 
 /// Datagrams read, or connections accepted, in a row from one socket before other tasks run.

@@ -2,7 +2,7 @@
 //!
 //! Decides the order of the start and the messages when it fails. `plan` checks everything that can be checked without
 //! other programs noticing it; `validate` runs the same checks. The meaning of settings is decided in
-//! [`villein_agent::config::values`]. Invariant: nothing is announced to others before the sockets for gossip and RPC and
+//! [`villein_config::values`]. Invariant: nothing is announced to others before the sockets for gossip and RPC and
 //! all files are open.
 
 use crate::children::events_file::Known;
@@ -29,17 +29,17 @@ use crate::run::{enrollment, keyring, process_env, restart};
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::Path;
-use villein_agent::config::decoder::decode;
-use villein_agent::config::entry::handler::Handler;
-use villein_agent::config::setup::Setup;
-use villein_agent::config::{File, HostFacts, LogFormat, Runtime, Sources, values as check};
-use villein_agent::io::ConfigFile;
 use villein_agent::recording::RecordedConfig;
-use villein_agent::text::escape;
+use villein_config::decoder::decode;
+use villein_config::entry::handler::Handler;
+use villein_config::setup::Setup;
+use villein_config::{File, HostFacts, LogFormat, Runtime, Sources, values as check};
 use villein_core::crypto::Keyring;
 use villein_core::note::Level;
 use villein_core::snapshot::Snapshot as SnapshotContents;
 use villein_core::text::Text;
+use villein_model::io::ConfigFile;
+use villein_model::text::escape;
 use villein_rpc::system::os_words;
 
 /// Event loop chosen for an agent.
@@ -85,7 +85,7 @@ impl Console {
 /// starting this executable again. To run an agent inside another program, use the crate `villein`.
 ///
 /// ```no_run
-/// use villein_agent::config::{File, Sources};
+/// use villein_config::{File, Sources};
 /// use villein_host::start::{Chosen, Console, start};
 ///
 /// let flags = File { node_name: Some("web1".into()), ..File::default() };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
-use villein_agent::io::ConfigFile;
+use villein_model::io::ConfigFile;
 use villein_rpc::Decoder;
 
 /// Keys of settings, as in `exec.allow`, and names of commands.

@@ -6,12 +6,12 @@
 use super::{Progress, SEPARATOR, pieces, twins};
 use crate::containers::{self, Labels};
 use std::collections::VecDeque;
-use villein_agent::model::service::State;
-use villein_agent::model::service::endpoint::Endpoint;
 use villein_agent::records::catalog_file::decode;
 use villein_core::catalog::{Action, Catalog, Input, List, Lists, Peer, RequestId, Role, Size};
 use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
+use villein_model::service::State;
+use villein_model::service::endpoint::Endpoint;
 
 /// Kinds of pieces. Any other changes the members, with one byte for the role of each.
 const DATAGRAM: u8 = 0;

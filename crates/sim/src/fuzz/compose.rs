@@ -1,6 +1,6 @@
 //! What Docker Compose prints: a dry run, with warnings that quote the user's files.
 
-use villein_agent::text::compose::{DryRun, unset_variable, warnings};
+use villein_model::text::compose::{DryRun, unset_variable, warnings};
 
 pub(super) const SEEDS: [&str; 3] = [
     " Container shop-web-1 Running \n DRY-RUN MODE -  Container shop-web-2  Recreate\n Network shop_default Removed \n",

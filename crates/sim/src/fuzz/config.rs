@@ -3,20 +3,21 @@
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
 use villein_agent::api::consul::translate::translate;
-use villein_agent::config::decoder::{DecodeError, Problem, decode};
-use villein_agent::config::enrollment::Enrollment;
-use villein_agent::config::entry::handler::{EventFilter, Handler, HandlerSpec};
-use villein_agent::config::kept::{kept_keys, kept_tags};
-use villein_agent::config::lint::command::{Line, quoted};
-use villein_agent::config::setup::Setup;
-use villein_agent::config::values::{self, conflicts, keyring_text, problems};
-use villein_agent::config::{File, lint};
-use villein_agent::io::probe::Aliases;
-use villein_agent::io::{ConfigFile, Input, Signal};
-use villein_agent::model::floating::{Address, Route};
-use villein_agent::model::join_token::JoinToken;
+use villein_agent::io::Input;
+use villein_config::decoder::{DecodeError, Problem, decode};
+use villein_config::enrollment::Enrollment;
+use villein_config::entry::handler::{EventFilter, Handler, HandlerSpec};
+use villein_config::kept::{kept_keys, kept_tags};
+use villein_config::lint::command::{Line, quoted};
+use villein_config::setup::Setup;
+use villein_config::values::{self, conflicts, keyring_text, problems};
+use villein_config::{File, lint};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::floating::{Address, Route};
+use villein_model::io::probe::Aliases;
+use villein_model::io::{ConfigFile, Signal};
+use villein_model::join_token::JoinToken;
 
 /// Checks that each error in a configuration file is reported with a valid line number, and that an agent runs with
 /// the valid part.
@@ -84,7 +85,7 @@ fn check_value(text: &str) {
     }
     assert!(lint::name::names(text).iter().all(|name| !name.is_empty()));
     for port in [None, Some(8080)] {
-        let flaw = |text: &str| villein_agent::config::lint::check::flaw(text, port);
+        let flaw = |text: &str| villein_config::lint::check::flaw(text, port);
         let meant = flaw(text)
             .and_then(|flaw| serde_json::from_str::<String>(flaw.remedy.strip_prefix("write ")?).ok());
         assert_eq!(meant.and_then(|meant| flaw(&meant)), None);

@@ -7,10 +7,11 @@
 use super::isolated::{self, IsolatedAgent};
 use super::pieces;
 use super::twins::{Twins, addr, settings};
-use villein_agent::io::{Input as AgentInput, Socket};
+use villein_agent::io::Input as AgentInput;
 use villein_core::io::Input;
 use villein_core::time::Duration;
 use villein_core::wire::fuzz::check_message;
+use villein_model::io::Socket;
 
 /// Milliseconds that pass before a piece arrives.
 const PAUSES: [u64; 8] = [0, 0, 0, 0, 250, 1000, 5000, 20_000];

@@ -8,13 +8,14 @@ use super::{SEPARATOR, catalog, pieces, twins};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
-use villein_agent::config::File;
-use villein_agent::io::{Conn, ConnEvent, FileContents, Input};
-use villein_agent::model::service::endpoint::Endpoint;
+use villein_agent::io::Input;
+use villein_config::File;
 use villein_core::config::Config as NodeConfig;
 use villein_core::member::WireAddr;
 use villein_core::note::Level;
 use villein_core::time::Duration;
+use villein_model::io::{Conn, ConnEvent, FileContents};
+use villein_model::service::endpoint::Endpoint;
 
 /// Kinds of pieces: the body of an answer to the open request, a whole response, a part of one, and a line of events.
 const BODY: u8 = 0;

@@ -5,5 +5,5 @@ pub(super) const SEED: &[u8] = b"\xffvillein\x01\x01a0123456789abv0123456789abcd
 
 /// Checks that any bytes survive encryption, and are never taken for a value that the key has encrypted.
 pub fn encrypted_values(bytes: &[u8]) {
-    villein_agent::model::encryption::verify_envelope(bytes);
+    villein_model::encryption::verify_envelope(bytes);
 }

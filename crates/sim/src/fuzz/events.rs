@@ -5,14 +5,14 @@ use super::twins;
 use villein_agent::features::duties::standbys;
 use villein_agent::features::files::{verdicts, wanted_services};
 use villein_agent::features::handlers::events_file;
-use villein_agent::io::{ChildId, Input, Process};
-use villein_agent::model::peer::trailer;
-use villein_agent::model::{alerts, leaders, marker};
-use villein_agent::records::refused;
-use villein_agent::records::{catch_up, departures, history_file};
-use villein_agent::text::colours::Colours;
-use villein_agent::text::escape;
+use villein_agent::io::Input;
+use villein_agent::records::{catch_up, departures, history_file, refused};
 use villein_core::time::Duration;
+use villein_model::io::{ChildId, Process};
+use villein_model::peer::trailer;
+use villein_model::text::colours::Colours;
+use villein_model::text::escape;
+use villein_model::{alerts, leaders, marker};
 
 /// Checks that an agent bears the file, comes to the end of all that it asks for, and leaves a file that says nothing.
 pub fn events(bytes: &[u8]) {

@@ -3,9 +3,9 @@
 //! The input consists of pieces: the hosts file, and then the names of members.
 
 use super::pieces;
-use villein_agent::model::host::Host;
-use villein_agent::render::Form;
-use villein_agent::render::mentions::Mentions;
+use villein_model::host::Host;
+use villein_model::render::Form;
+use villein_model::render::mentions::Mentions;
 
 /// Checks that each format can be written, that writing it again changes nothing, and that the block in a hosts file has
 /// no more lines than members. A backend that is appended to any text is found there.

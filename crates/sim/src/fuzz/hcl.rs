@@ -1,10 +1,10 @@
 //! Consul's configuration files in HCL, as `from-consul` reads them.
 
 use villein_agent::api::consul::translate::{Translation, translate};
-use villein_agent::config::decoder::decode;
-use villein_agent::config::values::problems;
-use villein_agent::io::ConfigFile;
-use villein_agent::io::probe::Aliases;
+use villein_config::decoder::decode;
+use villein_config::values::problems;
+use villein_model::io::ConfigFile;
+use villein_model::io::probe::Aliases;
 
 pub(super) const SEEDS: [&str; 3] = [
     r#"service { name = "a", port = 0x50 tags = ["${b:-"c"}", "\u00e9\101"] tagged_addresses "lan" { port = 1 } }"#,

@@ -7,9 +7,10 @@ use super::{SEPARATOR, pieces, twins};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use villein_agent::api::consul::CONSUL_CONN;
-use villein_agent::config::Settings;
-use villein_agent::io::{Conn, ConnEvent, Input};
+use villein_agent::io::Input;
+use villein_config::Settings;
 use villein_core::time::Duration;
+use villein_model::io::{Conn, ConnEvent};
 
 /// Seconds that pass before a piece arrives.
 const PAUSES: [u64; 4] = [0, 0, 5, 70];

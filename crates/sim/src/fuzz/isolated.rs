@@ -8,20 +8,21 @@ use super::Progress;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use villein_agent::Agent;
-use villein_agent::config::entry::handler::Handler;
-use villein_agent::config::setup::Setup;
-use villein_agent::config::{File, HostFacts, Machine, Settings};
 use villein_agent::io::render::{RenderId, RenderOutput};
-use villein_agent::io::{
-    Action, ChildId, ChildStatus, Clock, ConfigFile, Conn, ConnEvent, ConnOp, FileContents, FileId, FileOp,
-    Input, KeepOp, Outbox, Probe, ResolveId, SaveId, Socket, SyncTarget,
-};
+use villein_agent::io::{Action, Input, Outbox, SyncTarget};
+use villein_config::entry::handler::Handler;
+use villein_config::setup::Setup;
+use villein_config::{File, HostFacts, Machine, Settings};
 use villein_core::catalog::Instance;
 use villein_core::config::Config as NodeConfig;
 use villein_core::limits;
 use villein_core::note::Level;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{
+    ChildId, ChildStatus, Clock, ConfigFile, Conn, ConnEvent, ConnOp, FileContents, FileId, FileOp, KeepOp,
+    Probe, ResolveId, SaveId, Socket,
+};
 
 pub(super) struct IsolatedAgent {
     agent: Agent,

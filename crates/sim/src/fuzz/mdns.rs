@@ -4,10 +4,10 @@
 
 use super::{Progress, pieces};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use villein_agent::model::floating::neighbour::{is_reply, parse_advertisement, parse_arp};
 use villein_core::limits;
 use villein_core::mdns::{Action, Config, GROUP_V4, Input, Mdns, Via};
 use villein_core::time::{Duration, Instant};
+use villein_model::floating::neighbour::{is_reply, parse_advertisement, parse_arp};
 
 /// Milliseconds that pass before a packet arrives.
 const PAUSES: [u64; 4] = [0, 100, 1000, 60_000];

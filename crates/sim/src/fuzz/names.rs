@@ -5,11 +5,12 @@
 
 use super::isolated::{self, IsolatedAgent};
 use super::{pieces, twins};
-use villein_agent::config::Settings;
-use villein_agent::io::{Conn, ConnEvent, Input, Socket};
-use villein_agent::model::domain::Domain;
+use villein_agent::io::Input;
+use villein_config::Settings;
 use villein_core::config::Config as NodeConfig;
 use villein_core::time::Duration;
+use villein_model::domain::Domain;
+use villein_model::io::{Conn, ConnEvent, Socket};
 
 /// Longest answer in a datagram. A local client may get more, but one member does not have as many records.
 const DATAGRAM: usize = 1232;

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
-use villein_agent::io::{Caller, Conn, ConnEvent, Input};
+use villein_agent::io::Input;
 use villein_core::time::Duration;
+use villein_model::io::{Caller, Conn, ConnEvent};
 use villein_rpc::framing::Limits;
 use villein_rpc::request::{Handshake, Stream};
 use villein_rpc::{Decoder, FrameError, Objects, Request, RequestHeader, ResponseHeader};

@@ -4,9 +4,9 @@
 use super::{SEPARATOR, catalog, compose, docker, encrypted_values, filters, hcl, http, leases, signatures};
 use std::path::Path;
 use std::{fs, io};
-use villein_agent::config::File;
-use villein_agent::config::decoder::decode;
-use villein_agent::config::raw::Record;
+use villein_config::File;
+use villein_config::decoder::decode;
+use villein_config::raw::Record;
 use villein_core::lease::{self, Ask, Letter, Request};
 use villein_core::member::Versions;
 use villein_core::rng::Rng;

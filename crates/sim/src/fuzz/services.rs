@@ -1,9 +1,9 @@
 //! Services: the input is the tag of another member, the `check` of an operator, and the response of a server.
 
-use villein_agent::config::entry::check::Method;
-use villein_agent::config::entry::http_check::HttpCheck;
-use villein_agent::io::http_response::ResponseReader;
-use villein_agent::model::service::{read, write};
+use villein_config::entry::check::Method;
+use villein_config::entry::http_check::HttpCheck;
+use villein_model::io::http_response::ResponseReader;
+use villein_model::service::{read, write};
 
 /// Checks that what is read of a tag is written and read the same, that no text adds a line to a request, that a reason
 /// is one line, and that a response means the same however it is split.

@@ -3,8 +3,8 @@
 use ed25519_dalek::{Signer as _, SigningKey};
 use std::sync::LazyLock;
 use villein_agent::client::exec::{Proof, Selector, Statement};
-use villein_agent::model::ssh::agent::Reply;
-use villein_agent::model::ssh::{KEY_TYPE, PublicKey, Signature, strings};
+use villein_model::ssh::agent::Reply;
+use villein_model::ssh::{KEY_TYPE, PublicKey, Signature, strings};
 
 /// All that the operator has signed.
 static GENUINE: LazyLock<[Proof; 2]> = LazyLock::new(|| {

@@ -1,10 +1,10 @@
 //! Templates: the input is the file of an operator.
 
 use std::path::Path;
-use villein_agent::model::host::Host;
-use villein_agent::render::Form;
-use villein_agent::render::revision::first_revision;
-use villein_agent::render::template::Template;
+use villein_model::host::Host;
+use villein_model::render::Form;
+use villein_model::render::revision::first_revision;
+use villein_model::render::template::Template;
 
 /// Checks that a template gives the same result twice, that each member is in the file or named, and that a message is
 /// one line.

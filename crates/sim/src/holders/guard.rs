@@ -8,14 +8,13 @@ use crate::host::Drift;
 use crate::leases::kernel::{self, EXPIRY_DELAY, Kernel};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use villein_agent::features::duties::guard::protocol::{DutySpec, GuardOrder, GuardSettings};
-use villein_agent::features::duties::guard::{
-    Action, GuardAction, GuardInput, GuardMachine, GuardSpec, Input, Job,
-};
-use villein_agent::model::floating::{AddressGroup, KernelRequest};
+use villein_config::guard::GuardSpec;
+use villein_config::guard::protocol::{DutySpec, GuardOrder, GuardSettings};
 use villein_core::lease::{self, Event, Grip, Leases, Want, WantId};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_guard::{Action, GuardAction, GuardInput, GuardMachine, Input, Job};
+use villein_model::floating::{AddressGroup, KernelRequest};
 use villein_rpc::request::Lock;
 use villein_rpc::response::{Held, LeaseRecord, Parting};
 

@@ -9,9 +9,9 @@ use super::planted::PlantedBug;
 use super::rules::Verdict;
 use super::scheduled::Scheduled;
 use super::world::World;
-use villein_agent::features::duties::guard::Input;
-use villein_agent::model::floating::{KernelEvent, KernelRequest};
 use villein_core::time::{Duration, Instant};
+use villein_guard::Input;
+use villein_model::floating::{KernelEvent, KernelRequest};
 
 impl World {
     /// Performs a guard's request.

@@ -4,11 +4,11 @@
 //! manual names as beyond any program.
 
 use super::kernel::{self, Kernel};
-use villein_agent::features::duties::guard::protocol::{CheckMethod, DutySpec, GuardSettings};
-use villein_agent::features::duties::guard::{GuardSpec, Wishes};
-use villein_agent::model::floating::AddressGroup;
+use villein_config::guard::protocol::{CheckMethod, DutySpec, GuardSettings};
+use villein_config::guard::{GuardSpec, Wishes};
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
+use villein_model::floating::AddressGroup;
 use villein_rpc::response::Held;
 
 /// A duty as configured, with the behaviour of its commands.

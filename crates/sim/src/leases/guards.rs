@@ -5,10 +5,10 @@ use super::planted::PlantedBug;
 use super::rules::Verdict;
 use super::scheduled::{News, Scheduled};
 use super::world::World;
-use villein_agent::features::duties::guard::{Action, GuardAction, GuardInput, GuardMachine, Input, Job};
 use villein_core::lease::{self, Event, Grip, Want, WantId};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_guard::{Action, GuardAction, GuardInput, GuardMachine, Input, Job};
 use villein_rpc::request::Lock;
 use villein_rpc::response::{Held, LeaseRecord, Parting, Voter};
 

@@ -6,10 +6,10 @@ use super::planted::PlantedBug;
 use super::rules::Verdict;
 use super::scheduled::Scheduled;
 use super::world::{Disk, Host, World};
-use villein_agent::features::duties::guard::protocol::GuardOrder;
-use villein_agent::features::duties::guard::{self, GuardInput};
+use villein_config::guard::protocol::GuardOrder;
 use villein_core::lease::{Input, Leases, Past, Terms, expect_stop_time};
 use villein_core::time::{Duration, Instant};
+use villein_guard::{self as guard, GuardInput};
 
 impl World {
     pub(super) fn plan_faults(&mut self) {

@@ -1,9 +1,9 @@
 //! The network stack of a simulated host: two links, addresses that expire late, and a route that depends on an address.
 
-use villein_agent::model::floating::{
+use villein_core::time::{Duration, Instant};
+use villein_model::floating::{
     AddressGroup, KernelAddress, KernelEvent, KernelRequest, KernelRoute, Link, NetworkState, Prefix,
 };
-use villein_core::time::{Duration, Instant};
 
 /// Longest time that Linux keeps an address beyond its lifetime.
 pub(crate) const EXPIRY_DELAY: Duration = Duration::from_millis(1100);

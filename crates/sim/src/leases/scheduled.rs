@@ -1,9 +1,9 @@
 //! What can happen in a world with leases.
 
 use super::faults::Fault;
-use villein_agent::features::duties::guard::{GuardInput, Job};
 use villein_core::lease::{Receipt, WantId};
 use villein_core::time::Duration;
+use villein_guard::{GuardInput, Job};
 use villein_rpc::response::LeaseRecord;
 
 /// Something that happens at its time.

@@ -9,9 +9,9 @@ use crate::report::numbers::{count, number, percent, seconds};
 use crate::report::{Report, Table};
 use crate::statistics::{median, quantile};
 use crate::world::World;
-use villein_agent::model::service::State;
 use villein_core::catalog::List;
 use villein_core::time::Duration;
+use villein_model::service::State;
 
 /// Instances on each host.
 const INSTANCES: usize = 20;

@@ -5,9 +5,9 @@ use super::{Request, Size};
 use crate::cluster::Cluster;
 use crate::report::numbers::{count, number, seconds};
 use crate::report::{Report, Table};
-use villein_agent::model::service::{SERVICES, Service, State, write};
 use villein_core::command::Command;
 use villein_core::member::Tags;
+use villein_model::service::{SERVICES, Service, State, write};
 
 const OFFERED: [(&str, u16); 5] =
     [("web", 8080), ("api", 8081), ("postgres", 5432), ("redis", 6379), ("node-exporter", 9100)];

@@ -6,14 +6,14 @@ use super::network::Packet;
 use super::setups::{LEASE_TIME, NAMES, Voters, index_of};
 use super::world::World;
 use crate::holders::guard::Request;
-use villein_agent::features::duties::guard::protocol::GuardOrder;
-use villein_agent::features::duties::guard::{self, GuardInput};
+use villein_config::guard::protocol::GuardOrder;
 use villein_core::election::{self, Bid, Cause, Election, LeaseNumber};
 use villein_core::lease::{Action, Input, Leases, Past, Terms, expect_stop_time};
 use villein_core::store::{adopt, resume_leases};
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_core::wire::native;
+use villein_guard::{self as guard, GuardInput};
 use villein_rpc::response::{Held, LeaseRecord, Parting};
 
 #[derive(Clone)]

@@ -18,11 +18,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 use villein_agent::Agent;
-use villein_agent::config::setup::Setup;
-use villein_agent::config::{File, HostFacts, Machine, values};
-use villein_agent::io::{Action, Caller, ChildStatus, Conn, ConnEvent, ConnOp, Input, ProcessEnv};
+use villein_agent::io::{Action, Input};
+use villein_config::setup::Setup;
+use villein_config::{File, HostFacts, Machine, values};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Instant;
+use villein_model::io::{Caller, ChildStatus, Conn, ConnEvent, ConnOp, ProcessEnv};
 use villein_sim::agents::world::{Environment, Message, World};
 use villein_sim::network::HostId;
 

@@ -8,13 +8,13 @@ mod since_0_8;
 mod since_0_9;
 
 use crate::client::exec::{Proof, Selector, Statement, hash};
-use crate::model::alerts::{Alert, AlertId, Exchange, Group, Ledger, State};
-use crate::model::elections::ElectionView;
-use crate::model::expulsion::Progress;
-use crate::model::marker::Marker;
-use crate::model::peer::{Offer, PeerMessage, Request, trailer};
-use crate::model::problem::Severity;
 use villein_core::election::Role;
+use villein_model::alerts::{Alert, AlertId, Exchange, Group, Ledger, State};
+use villein_model::elections::ElectionView;
+use villein_model::expulsion::Progress;
+use villein_model::marker::Marker;
+use villein_model::peer::{Offer, PeerMessage, Request, trailer};
+use villein_model::problem::Severity;
 
 /// One message in each line: its name, a space, and its bytes in hexadecimal.
 const MESSAGES: &str = include_str!("../../../tests/golden/messages-0.6.0");

@@ -6,9 +6,6 @@ use super::lists::{ConsulList, Key, Lists};
 use super::tags;
 use crate::api::listing::{Frame, Layout, Reader, Step};
 use crate::cx::Cx;
-use crate::model::service::check_state::Status;
-use crate::model::service::endpoint::{Endpoint, is_port_tag};
-use crate::model::service::{Health, Instance, Provider, ServiceName};
 use crate::records::discovery::entries::Entries;
 use crate::records::discovery::index::{Index, Topic};
 use serde_json::{Value, json};
@@ -20,6 +17,9 @@ use villein_core::coordinate::Coordinate;
 use villein_core::member::{Member, MemberHead};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::service::check_state::Status;
+use villein_model::service::endpoint::{Endpoint, is_port_tag};
+use villein_model::service::{Health, Instance, Provider, ServiceName};
 
 /// All that decides the body of a response, beside the state of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

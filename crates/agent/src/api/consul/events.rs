@@ -7,13 +7,13 @@ use super::json::encode;
 use super::{refuse, with_index};
 use crate::api::http::request::Request;
 use crate::api::http::response::{JSON, Response};
-use crate::limits::CONSUL_EVENTS;
-use crate::model::kv::session_text;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use villein_core::command::{Command, Reply};
 use villein_core::text::Text;
+use villein_model::kv::session_text;
+use villein_model::limits::CONSUL_EVENTS;
 use xxhash_rust::xxh64::xxh64;
 
 /// Bits of an index that tell apart the events of one Lamport time. The rest makes it grow, as watchers expect.

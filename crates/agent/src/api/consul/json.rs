@@ -1,23 +1,23 @@
 //! Members, instances and their states as the objects of Consul's API.
 
 use super::tags;
-use crate::config::entry::registration::REGISTERED_CHECK;
 use crate::cx::Cx;
-use crate::model::out_of_service::{OutOfService, Reason};
-use crate::model::records;
-use crate::model::service::check_state::{CheckState, Status};
-use crate::model::service::endpoint::Endpoint;
-use crate::model::service::{self, Provider, State};
-use crate::model::tags::is_reserved;
 use crate::records::discovery::entries::{Entries, Part};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use villein_config::entry::registration::REGISTERED_CHECK;
 use villein_core::coordinate::Coordinate;
 use villein_core::gotext::duration;
 use villein_core::member::{self, Member, Versions, WireAddr};
+use villein_model::out_of_service::{OutOfService, Reason};
+use villein_model::records;
+use villein_model::service::check_state::{CheckState, Status};
+use villein_model::service::endpoint::Endpoint;
+use villein_model::service::{self, Provider, State};
+use villein_model::tags::is_reserved;
 use xxhash_rust::xxh64::xxh64;
 
 /// The version of Consul whose API this follows. Some clients choose their requests by it, and Nomad places no job

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::text::escape;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use villein_core::gotext::parse_duration;
 use villein_core::time::Duration;
+use villein_model::text::escape;
 
 /// The keys of a JSON object that have not been read. As in Consul, case and underscores do not matter, and a zero value is
 /// the same as none.

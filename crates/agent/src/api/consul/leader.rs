@@ -4,10 +4,10 @@
 
 use crate::cx::Cx;
 use crate::features::store::Obstacle;
-use crate::model::voters::may_work;
 use crate::records::View;
 use std::net::SocketAddr;
 use villein_core::store::Seat;
+use villein_model::voters::may_work;
 
 /// The port of Consul's servers, which scripts look for. Nothing listens there.
 const SERVER_PORT: u16 = 8300;

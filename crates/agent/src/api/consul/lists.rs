@@ -5,8 +5,8 @@ use super::json::Context;
 use super::store::responses::Results;
 use crate::api::listing::{Frame, List, Listings, Reader, Step};
 use crate::cx::Cx;
-use crate::model::records;
 use villein_core::member::Member;
+use villein_model::records;
 
 pub(super) type Lists = Listings<ConsulList>;
 

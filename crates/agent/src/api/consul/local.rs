@@ -8,15 +8,15 @@ use super::leader::Servers;
 use super::{Sources, params, refuse, tags};
 use crate::api::http::request::Request;
 use crate::api::http::response::{JSON, Response};
-use crate::config::entry::service::Source;
 use crate::cx::Cx;
-use crate::model::contact::StaleReason;
-use crate::model::service::ServiceName;
-use crate::model::service::check_state::Status;
-use crate::model::service::endpoint::{Endpoint, native_id};
 use crate::records::View;
 use serde_json::{Value, json};
+use villein_config::entry::service::Source;
 use villein_core::member::Member;
+use villein_model::contact::StaleReason;
+use villein_model::service::ServiceName;
+use villein_model::service::check_state::Status;
+use villein_model::service::endpoint::{Endpoint, native_id};
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

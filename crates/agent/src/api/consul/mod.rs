@@ -35,9 +35,6 @@ use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::refusals::Refusals;
 use crate::cx::request::{KvClient, RegisterError, RequestId, RequestKind, Response as Outcome};
-use crate::io::{Conn, ConnEvent, ConnOp};
-use crate::limits::{CONSUL_CONNECTIONS, HTTP_SWEEP};
-use crate::model::problem::listed;
 use crate::records::View;
 use crate::records::discovery::Discovery;
 use crate::records::discovery::index::Topic;
@@ -48,6 +45,9 @@ use villein_core::member::Event;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
+use villein_model::io::{Conn, ConnEvent, ConnOp};
+use villein_model::limits::{CONSUL_CONNECTIONS, HTTP_SWEEP};
+use villein_model::problem::listed;
 
 /// Marks the number of a [`Conn::Http`] that was accepted on `consul_addr`.
 pub const CONSUL_CONN: u64 = 1 << 62;

@@ -6,22 +6,22 @@ use super::json::{TaggedAddresses, Weights};
 use super::keys::Keys;
 use super::tags;
 use crate::api::http::request::decoded;
-use crate::config::entry::registration;
-use crate::config::entry::service::Source;
 use crate::cx::request::{AsSent, CheckChange, InstanceChange, KeptChecks};
-use crate::limits::{
-    CHECK_PAUSE, CHECKS_PER_INSTANCE, CONSUL_CHECK_BYTES, CONSUL_CHECK_TIMEOUT, CONSUL_REMOVE_AFTER,
-    HEARTBEAT_OUTPUT, INSTANCE_CHECK_EVERY, INSTANCE_PAUSE,
-};
-use crate::model::service::check_state::{CheckIdentity, Status};
-use crate::model::service::consul_check::{ConsulCheck, Heartbeat, ID_TAG, Kind, ProbeSpec};
-use crate::model::service::endpoint::native_id;
-use crate::text::escape;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use villein_config::entry::registration;
+use villein_config::entry::service::Source;
+use villein_model::limits::{
+    CHECK_PAUSE, CHECKS_PER_INSTANCE, CONSUL_CHECK_BYTES, CONSUL_CHECK_TIMEOUT, CONSUL_REMOVE_AFTER,
+    HEARTBEAT_OUTPUT, INSTANCE_CHECK_EVERY, INSTANCE_PAUSE,
+};
+use villein_model::service::check_state::{CheckIdentity, Status};
+use villein_model::service::consul_check::{ConsulCheck, Heartbeat, ID_TAG, Kind, ProbeSpec};
+use villein_model::service::endpoint::native_id;
+use villein_model::text::escape;
 use villein_rpc::instances::Register;
 
 /// Keys of a check that make no difference here. Clients send those of other kinds of checks along.
@@ -233,9 +233,9 @@ fn with_reason(status: Status, output: &str) -> Heartbeat {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::entry::check::Method;
-    use crate::config::entry::registration_json::to_json;
     use proptest::prelude::*;
+    use villein_config::entry::check::Method;
+    use villein_config::entry::registration_json::to_json;
 
     fn registration(keys: &str) -> Result<(Register, Vec<ConsulCheck>), String> {
         let body = format!(r#"{{"Name": "web", "port": 80{keys}}}"#);

@@ -11,23 +11,23 @@ use crate::api::http::access;
 use crate::api::http::permit::Right;
 use crate::api::http::request::{Method, Request};
 use crate::api::http::response::{JSON, Response};
-use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{
     CheckAccess, CheckChange, HostChecks, InstanceChange, KeptChecks, Maintenance, RequestId,
 };
-use crate::model::drain::{DrainKind, DrainReason, INSTANCE_MARK};
-use crate::model::service::ServiceName;
-use crate::model::service::check_state::Status;
-use crate::model::service::endpoint::native_id;
 use crate::records::View;
 use crate::records::discovery::index::Topic;
 use crate::records::discovery::readers::{Client, Subscription};
-use crate::text::escape;
 use std::net::SocketAddr;
+use villein_config::entry::service::Source;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::drain::{DrainKind, DrainReason, INSTANCE_MARK};
+use villein_model::service::ServiceName;
+use villein_model::service::check_state::Status;
+use villein_model::service::endpoint::native_id;
+use villein_model::text::escape;
 
 /// Consequence of a request.
 #[derive(Debug)]

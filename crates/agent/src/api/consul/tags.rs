@@ -2,14 +2,14 @@
 //!
 //! Invariant: a registration reads back as it was sent, except for the order of its tags.
 
-use crate::model::service::consul_check::{CHECK_ID_TAG, ESCAPED_TAG, ID_TAG, PRIVATE_TAG};
-use crate::model::service::endpoint::Endpoint;
-use crate::model::tags::is_reserved;
 use serde::de::DeserializeOwned;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use villein_core::member::Tags;
 use villein_core::text::Text;
+use villein_model::service::consul_check::{CHECK_ID_TAG, ESCAPED_TAG, ID_TAG, PRIVATE_TAG};
+use villein_model::service::endpoint::Endpoint;
+use villein_model::tags::is_reserved;
 
 const META: &str = "meta.";
 
@@ -87,9 +87,9 @@ pub(super) fn join(list: &[String], meta: &BTreeMap<String, String>) -> Tags {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::service::endpoint::{is_id, native_id};
     use proptest::prelude::*;
     use std::collections::BTreeSet;
+    use villein_model::service::endpoint::{is_id, native_id};
 
     proptest! {
         #[test]

@@ -5,21 +5,21 @@
 use super::keys::Keys;
 use super::register::{self, HARMLESS};
 use super::tags::WEIGHTS;
-use crate::config::decoder::decode;
-use crate::config::entry::registration_json::to_json;
-use crate::config::entry::{check, entries, service};
-use crate::config::lint::command::quoted;
-use crate::io::{Aliases, ConfigFile};
-use crate::model::service::Service;
-use crate::model::service::consul_check::ProbeSpec;
-use crate::model::tags;
-use crate::text::{encoding, escape, hcl};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use villein_config::decoder::decode;
+use villein_config::entry::registration_json::to_json;
+use villein_config::entry::{check, entries, service};
+use villein_config::lint::command::quoted;
 use villein_core::gotext::duration;
 use villein_core::limits::META;
 use villein_core::member::Tags;
+use villein_model::io::{Aliases, ConfigFile};
+use villein_model::service::Service;
+use villein_model::service::consul_check::ProbeSpec;
+use villein_model::tags;
+use villein_model::text::{encoding, escape, hcl};
 
 /// Follows the command of a script check. Exit status 1 is a warning in Consul, which leaves an instance in service.
 ///

@@ -10,11 +10,11 @@ use super::request::Request;
 use super::response::{Refusal, refuse};
 use crate::api::access::{Grant, Need};
 use crate::api::rpc::equal_in_constant_time;
-use crate::config::Settings;
-use crate::io::conn::{CATALOG_PEER, is_on_socket};
-use crate::model::account::Account;
 use std::net::{IpAddr, SocketAddr};
+use villein_config::Settings;
 use villein_core::text::Secret;
+use villein_model::account::Account;
+use villein_model::io::conn::{CATALOG_PEER, is_on_socket};
 use villein_text::address::split_port;
 
 /// Whether a request has a token that is none of this agent's.
@@ -273,9 +273,9 @@ fn full_names(settings: &Settings) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::File;
-    use crate::config::raw::RawFile;
-    use crate::cx::testing::configured;
+    use villein_config::File;
+    use villein_config::raw::RawFile;
+    use villein_config::testing::configured;
 
     fn config(auth: &str, read: &str) -> Settings {
         let (path, format) = (Some("/etc/hosts".into()), Some("hosts".into()));

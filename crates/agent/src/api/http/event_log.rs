@@ -9,13 +9,13 @@
 use super::records::line;
 use crate::cx::Cx;
 use crate::cx::state_file::StateFile;
-use crate::limits::{
-    HTTP_JOURNAL_BYTES, HTTP_JOURNAL_PAUSE, HTTP_JOURNAL_RECORDS, HTTP_RECENT_MEMBERS_BYTES,
-    HTTP_RECENT_RECORDS,
-};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::VecDeque;
+use villein_model::limits::{
+    HTTP_JOURNAL_BYTES, HTTP_JOURNAL_PAUSE, HTTP_JOURNAL_RECORDS, HTTP_RECENT_MEMBERS_BYTES,
+    HTTP_RECENT_RECORDS,
+};
 
 /// Fields of an event, without its identifier.
 pub(super) type Fields = Map<String, Value>;

@@ -7,17 +7,11 @@ use crate::api::rpc::stats;
 use crate::cx::Cx;
 use crate::features::duties::{Cause, LeaseState};
 use crate::features::handlers::HandlerCounts;
-use crate::model::leaders::Term;
-use crate::model::out_of_service;
-use crate::model::problem::kind;
-use crate::model::service::{Health, Instance, ServiceName};
-use crate::model::voters::may_work;
 use crate::problems::cluster::members::flapping_members;
 use crate::problems::cluster::services::Services;
 use crate::problems::host::{self, certificates};
 use crate::records::View;
 use crate::records::sites::Verdict;
-use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use villein_core::limits::SERF_QUEUE;
@@ -25,6 +19,12 @@ use villein_core::member::Status;
 use villein_core::metric::Metric;
 use villein_core::store::{Leadership, Link, VoterList};
 use villein_core::text::Text;
+use villein_model::leaders::Term;
+use villein_model::out_of_service;
+use villein_model::problem::kind;
+use villein_model::service::{Health, Instance, ServiceName};
+use villein_model::text::escape;
+use villein_model::voters::may_work;
 
 /// Type of an answer in the text format, and as `OpenMetrics`.
 pub(super) const KINDS: [&str; 2] = [
@@ -343,7 +343,7 @@ fn of_store(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
         gauge("store_bytes", "Bytes of their names and values.", status.usage.bytes as f64);
         gauge("store_sessions", "Sessions in the store.", status.usage.sessions as f64);
         let fullest =
-            crate::model::kv::shares(status.usage).map(|(_, share)| share).into_iter().fold(0.0, f64::max);
+            villein_model::kv::shares(status.usage).map(|(_, share)| share).into_iter().fold(0.0, f64::max);
         gauge("store_usage_ratio", "The largest share of a limit that the store uses.", fullest);
     }
 }

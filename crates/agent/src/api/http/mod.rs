@@ -31,8 +31,6 @@ use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RegisterError, RequestId, RequestKind, Response as Outcome};
 use crate::cx::state_file::{self, StateFile};
-use crate::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
-use crate::limits::{HTTP_CONNECTIONS, HTTP_SIGN_OF_LIFE, HTTP_SWEEP};
 use crate::ops::status::{self, StatusCollector};
 use crate::records::View;
 use serde_json::{Map, Value};
@@ -42,6 +40,8 @@ use villein_core::command::{Command, Reply};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::{Instant, earliest};
+use villein_model::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
+use villein_model::limits::{HTTP_CONNECTIONS, HTTP_SIGN_OF_LIFE, HTTP_SWEEP};
 use villein_rpc::request::StatusOf;
 use villein_rpc::{Reply as RpcReply, Request as RpcRequest};
 

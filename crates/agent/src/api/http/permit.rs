@@ -3,8 +3,8 @@
 use super::access;
 use super::request::Request;
 use crate::api::access::{Grant, Need};
-use crate::config::Settings;
 use std::net::SocketAddr;
+use villein_config::Settings;
 
 #[derive(Debug)]
 pub(crate) struct Permit {

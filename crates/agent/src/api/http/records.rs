@@ -2,17 +2,17 @@
 //!
 //! Invariant: a record is one line, whatever names and payloads hold.
 
-use crate::io::Clock;
-use crate::model::records;
-use crate::model::service::Instance;
-use crate::model::service::changes::EVENT;
-use crate::render::instances::{self, Reasons};
-use crate::render::members;
-use crate::text::gojson::text;
-use crate::text::time::time;
 use serde_json::{Map, Value, json};
 use villein_core::Node;
 use villein_core::member::{Event, Member};
+use villein_model::io::Clock;
+use villein_model::records;
+use villein_model::render::instances::{self, Reasons};
+use villein_model::render::members;
+use villein_model::service::Instance;
+use villein_model::service::changes::EVENT;
+use villein_model::text::gojson::text;
+use villein_model::text::time::time;
 
 /// The estimated round trip between two members.
 pub(super) fn rtt_ms(from: &[u8], to: &[u8], node: &Node) -> Option<f64> {

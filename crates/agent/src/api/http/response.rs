@@ -1,10 +1,10 @@
 //! Encodes HTTP/1.1 responses: complete ones with a `Content-Length`, and streams in chunks.
 
-use crate::io::Clock;
-use crate::text::time::utc;
 use serde_json::json;
 use std::borrow::Cow;
 use std::sync::Arc;
+use villein_model::io::Clock;
+use villein_model::text::time::utc;
 
 /// Type of answers that programs read.
 pub(crate) const JSON: &str = "application/json";

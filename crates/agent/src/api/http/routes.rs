@@ -10,18 +10,18 @@ use super::session::Wanted;
 use super::transfer::Transfer;
 use super::{access, metrics};
 use crate::api::access::Need;
-use crate::config::entry::registration_json::from_json;
 use crate::cx::Cx;
-use crate::model::problem;
 use crate::ops::status::StatusCollector;
 use crate::ops::why;
 use crate::records::View;
-use crate::text::gojson::{Object, text};
-use crate::text::time::time;
 use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
+use villein_config::entry::registration_json::from_json;
 use villein_core::command::{Command, QueryParams};
 use villein_core::text::Text;
+use villein_model::problem;
+use villein_model::text::gojson::{Object, text};
+use villein_model::text::time::time;
 use villein_rpc::Request as RpcRequest;
 use villein_rpc::instances::{Deregister, Register};
 use villein_rpc::request::StatusOf;
@@ -262,7 +262,7 @@ fn services(name: Option<&str>, request: &Request, lists: &mut Lists, view: View
 }
 
 pub(super) fn duties(duties: &Duties, cx: &Cx<'_>) -> Response {
-    let mut body = crate::render::duties::json(duties);
+    let mut body = villein_model::render::duties::json(duties);
     if let Some(leader) = cx.voters.leader() {
         body["store_leader"] = leader.to_string().into();
     }
@@ -301,7 +301,7 @@ pub(super) fn releases(collector: &StatusCollector, cx: &Cx<'_>) -> Response {
 }
 
 pub(super) fn voters(voters: &Voters) -> Response {
-    Response::new(JSON, line(&crate::render::voters::json(voters)))
+    Response::new(JSON, line(&villein_model::render::voters::json(voters)))
 }
 
 pub(super) fn info(stats: Stats) -> Response {

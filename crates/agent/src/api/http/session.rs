@@ -15,17 +15,17 @@ use crate::api::access::Grant;
 use crate::api::listing::{List, Listings};
 use crate::cx::Cx;
 use crate::cx::buffers::trim;
-use crate::io::conn::is_on_socket;
-use crate::io::{Conn, ConnEvent, ConnOp};
-use crate::limits::{
-    HTTP_BACKLOG_BYTES, HTTP_BODY, HTTP_HEAD, HTTP_IDLE, KV_BODY, RPC_WINDOW_BYTES, WRONG_TOKENS,
-};
-use crate::model::account::{Account, Ledger};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::account::{Account, Ledger};
+use villein_model::io::conn::is_on_socket;
+use villein_model::io::{Conn, ConnEvent, ConnOp};
+use villein_model::limits::{
+    HTTP_BACKLOG_BYTES, HTTP_BODY, HTTP_HEAD, HTTP_IDLE, KV_BODY, RPC_WINDOW_BYTES, WRONG_TOKENS,
+};
 
 type Body = Vec<u8>;
 

@@ -4,9 +4,9 @@
 
 use super::response::{JSON, LAST_CHUNK, Response, piece};
 use crate::api::listing::Reader;
-use crate::io::Clock;
-use crate::limits::STEP_BYTES;
 use std::sync::Arc;
+use villein_model::io::Clock;
+use villein_model::limits::STEP_BYTES;
 
 #[derive(Debug)]
 pub(crate) struct Transfer {

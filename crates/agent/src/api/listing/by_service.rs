@@ -1,9 +1,9 @@
 //! A snapshot of instances that is sorted by service and host, in steps.
 
 use super::Step;
-use crate::model::service::{Instance, Provider, ServiceName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use villein_model::service::{Instance, Provider, ServiceName};
 
 #[derive(Debug)]
 pub(crate) struct ByService {

@@ -16,11 +16,11 @@ pub(super) use self::step::{Frame, Layout, Step};
 
 use self::step::Position;
 use crate::cx::buffers::Shared;
-use crate::limits::{LISTING_CACHE_BYTES, LISTING_KEPT_BYTES, LISTING_SWEEP, STEP_BYTES, STEP_WORK};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
 use std::sync::Arc;
 use villein_core::time::Instant;
+use villein_model::limits::{LISTING_CACHE_BYTES, LISTING_KEPT_BYTES, LISTING_SWEEP, STEP_BYTES, STEP_WORK};
 
 /// The lists of one protocol.
 pub(crate) trait List: Debug {

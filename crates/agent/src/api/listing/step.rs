@@ -2,8 +2,8 @@
 //!
 //! A list consists of units, such as hosts or keys, and a step ends only between two of them.
 
-use crate::limits::{ELEMENT_WORK, STEP_BYTES, STEP_WORK};
 use serde::Serialize;
+use villein_model::limits::{ELEMENT_WORK, STEP_BYTES, STEP_WORK};
 
 /// A place in a list. The bytes that follow depend on nothing else.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,14 +7,14 @@
 use super::keys;
 use super::session::{Outcome, Session};
 use crate::api::access::{Need, Who};
-use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::request::RequestKind;
-use crate::io::conn::is_on_socket;
-use crate::io::{Caller, Conn, ConnOp};
-use crate::model::account;
+use villein_config::Settings;
 use villein_core::note::Level;
 use villein_core::text::Text;
+use villein_model::account;
+use villein_model::io::conn::is_on_socket;
+use villein_model::io::{Caller, Conn, ConnOp};
 use villein_rpc::request::{Lock, LockState};
 use villein_rpc::response::Joined;
 use villein_rpc::response::refusal::PERMISSION_DENIED;

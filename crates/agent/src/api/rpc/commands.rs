@@ -7,26 +7,26 @@ use super::lists::Wanted;
 use super::session::{Outcome, Session};
 use super::streams::{Monitor, Stream};
 use crate::api::access::Need;
-use crate::config::entry::handler::EventFilter;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::log::level_named;
 use crate::cx::request::{RequestId, RequestKind};
 use crate::cx::throttle::Throttle;
-use crate::io::Conn;
-use crate::limits::{QUERY_LINGER, RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
-use crate::model::filter::Filter;
-use crate::model::service::{self, SERVICES};
-use crate::model::tags::UNAVAILABLE_TAG;
-use crate::model::{https, records};
 use crate::problems::instances::unaware;
-use crate::text::escape;
+use villein_config::entry::handler::EventFilter;
 use villein_core::command::{Command, CommandError, KeyRequest, QueryParams};
 use villein_core::election::LeaseNumber;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::filter::Filter;
+use villein_model::io::Conn;
+use villein_model::limits::{QUERY_LINGER, RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
+use villein_model::service::{self, SERVICES};
+use villein_model::tags::UNAVAILABLE_TAG;
+use villein_model::text::escape;
+use villein_model::{https, records};
 use villein_rpc::instances::{Instances, Leader};
 use villein_rpc::request::{self, Lock, Query, Respond, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{incomplete, refusal};
@@ -237,10 +237,10 @@ impl Session {
                 cx,
             );
         }
-        let change = crate::model::tags::TagChange { delete: body.delete_tags, set: body.tags };
+        let change = villein_model::tags::TagChange { delete: body.delete_tags, set: body.tags };
         let tags = change.applied_to(cx.node.local_member().tags);
         let services = service::of(&tags);
-        let excess = crate::model::tags::excess(&tags, &services, cx.settings.node.protocol);
+        let excess = villein_model::tags::excess(&tags, &services, cx.settings.node.protocol);
         if !services.is_empty() && excess > 0 {
             return self.refuse(
                 seq,

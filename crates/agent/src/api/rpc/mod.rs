@@ -24,22 +24,22 @@ pub(crate) use self::commands::equal_in_constant_time;
 use self::lists::{Lists, Wanted};
 use self::session::{Outcome, Session};
 use crate::api::access::Need;
-use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RequestKind, Response};
-use crate::io::{Caller, Conn, ConnEvent, ConnOp};
-use crate::limits::{
-    RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_GREETING_BYTES, RPC_HANDSHAKE, RPC_INPUT_BYTES, RPC_INPUT_SMALL,
-    RPC_INPUT_TOTAL, RPC_LOOK_UP, RPC_QUERIES,
-};
-use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
+use villein_config::Settings;
 use villein_core::command::{Command, Reply};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::{Instant, earliest};
+use villein_model::io::{Caller, Conn, ConnEvent, ConnOp};
+use villein_model::limits::{
+    RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_GREETING_BYTES, RPC_HANDSHAKE, RPC_INPUT_BYTES, RPC_INPUT_SMALL,
+    RPC_INPUT_TOTAL, RPC_LOOK_UP, RPC_QUERIES,
+};
+use villein_model::text::escape;
 use villein_rpc::response::{Joined, QueryAnswer, QueryRecord};
 use villein_rpc::{Record, Reply as Body};
 
@@ -59,7 +59,7 @@ pub(crate) struct Rpc {
     /// Whether the node has been waiting for members of its snapshot.
     has_awaited: bool,
     /// Why the view was stale when the programs were last told.
-    stale: Option<crate::model::contact::StaleReason>,
+    stale: Option<villein_model::contact::StaleReason>,
 }
 
 /// A request on one of the connections.

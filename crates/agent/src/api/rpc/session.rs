@@ -13,22 +13,22 @@ use super::revocation::Holdings;
 use super::streams::{Backlog, Monitor, Room, Stream};
 use super::watch::Watch;
 use crate::api::access::Need;
-use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::RequestId;
-use crate::io::{Caller, Conn, ConnOp};
-use crate::limits::{
-    RPC_BACKLOG_BYTES, RPC_BACKLOG_MEMBER_RECORDS, RPC_BACKLOG_RECORDS, RPC_OPEN_QUERIES, RPC_PIPELINE_BYTES,
-};
-use crate::model::account::Account;
-use crate::model::records;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use villein_config::Settings;
 use villein_core::io::StreamId;
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_model::account::Account;
+use villein_model::io::{Caller, Conn, ConnOp};
+use villein_model::limits::{
+    RPC_BACKLOG_BYTES, RPC_BACKLOG_MEMBER_RECORDS, RPC_BACKLOG_RECORDS, RPC_OPEN_QUERIES, RPC_PIPELINE_BYTES,
+};
+use villein_model::records;
 use villein_rpc::response::{ExecRecord, LeaseRecord};
 use villein_rpc::{Decoder, Record, Reply, ResponseHeader};
 

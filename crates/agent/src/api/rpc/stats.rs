@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::entry::handler::Handler;
-use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::features::handlers::HandlerCounts;
 use crate::problems::reports::details;
 use crate::records::View;
-use crate::text::escape;
+use villein_config::entry::handler::Handler;
+use villein_config::entry::service::Source;
 use villein_core::member::{MemberHead, Status};
+use villein_model::text::escape;
 use villein_rpc::Text;
 use villein_rpc::response::{Stats, TextMap};
 

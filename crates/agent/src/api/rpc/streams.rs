@@ -3,9 +3,9 @@
 //! Invariant: waiting records are bounded in number for each subscription, and in bytes for each connection and for all
 //! connections together. Dropped records are counted.
 
-use crate::config::entry::handler::EventFilter;
 use crate::cx::throttle::Throttle;
 use std::collections::VecDeque;
+use villein_config::entry::handler::EventFilter;
 use villein_core::note::Level;
 
 /// A subscription to events.

@@ -4,11 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::records;
-use crate::model::service::Health;
-
 use super::targets::Targets;
-use crate::text::escape;
+use villein_model::records;
+use villein_model::service::Health;
+use villein_model::text::escape;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
 
@@ -86,7 +85,7 @@ impl Reserve {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::tags::UNAVAILABLE_TAG;
+    use villein_model::tags::UNAVAILABLE_TAG;
 
     #[test]
     fn host_starts_only_while_enough_others_are_in_service() {

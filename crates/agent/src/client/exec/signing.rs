@@ -5,11 +5,11 @@
 
 use super::targets::{drain_of, hosts_of};
 use crate::client::instances;
-use crate::model::filter::Filter;
-use crate::model::service::Services;
-use crate::model::ssh::{Reader, Signature, split, strings};
 use sha2::{Digest as _, Sha512};
 use std::collections::BTreeMap;
+use villein_model::filter::Filter;
+use villein_model::service::Services;
+use villein_model::ssh::{Reader, Signature, split, strings};
 use villein_rpc::Text;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Member;
@@ -140,11 +140,11 @@ fn list<'a>(texts: impl IntoIterator<Item = &'a Text>) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::ssh::PublicKey;
     use proptest::collection::{btree_map, vec};
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
     use std::collections::BTreeSet;
+    use villein_model::ssh::PublicKey;
 
     /// Few and short values, so that equal concatenations are common.
     fn text() -> impl Strategy<Value = Text> {

@@ -1,8 +1,8 @@
 //! Which of the selected members run the command, and which are left out.
 
 use super::rollout::Rollout;
-use crate::model::out_of_service::{self, OutOfService};
-use crate::model::service::host_of;
+use villein_model::out_of_service::{self, OutOfService};
+use villein_model::service::host_of;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
 
@@ -103,7 +103,7 @@ pub fn natural_order(name: &Text) -> Vec<(Vec<u8>, u64, Vec<u8>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::tags::UNAVAILABLE_TAG;
+    use villein_model::tags::UNAVAILABLE_TAG;
     use villein_rpc::response::TextMap;
 
     #[test]

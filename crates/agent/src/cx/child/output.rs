@@ -3,8 +3,8 @@
 //! Programs such as `haproxy -c` and `nginx -t` print the error first, and end with a summary that only says that there was
 //! one. Invariant: the result is one line of bounded length.
 
-use crate::limits::REFUSAL_LINES;
-use crate::text::escape;
+use villein_model::limits::REFUSAL_LINES;
+use villein_model::text::escape;
 
 /// Words of lines that report a fault.
 const FAULTS: [&str; 7] = ["[alert]", "[emerg]", "[crit]", "error", "fatal", "failed", "invalid"];

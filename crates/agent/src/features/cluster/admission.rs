@@ -5,9 +5,9 @@
 //!
 //! Invariant: a host that has had a peer, or is told to look for one, is never closed. So clusters without a key keep working.
 
-use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::state_file::StateFile;
+use villein_config::Settings;
 use villein_core::Node;
 
 #[derive(Debug)]

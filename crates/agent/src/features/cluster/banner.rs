@@ -1,8 +1,8 @@
 //! Texts that the console shows once the agent runs (agent.md 1.2).
 
-use crate::config::Settings;
-use crate::text::escape;
 use std::fmt::Write as _;
+use villein_config::Settings;
+use villein_model::text::escape;
 
 /// The lines from `==> Serf agent running!` on.
 pub(crate) fn text(settings: &Settings) -> String {

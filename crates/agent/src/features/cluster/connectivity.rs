@@ -16,14 +16,14 @@
 use std::collections::BTreeMap;
 
 use super::solitude::Solitude;
-use crate::config::Settings;
 use crate::cx::Cx;
-use crate::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
-use crate::model::contact::StaleReason;
+use villein_config::Settings;
 use villein_core::note::Level;
 use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
+use villein_model::contact::StaleReason;
+use villein_model::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
 
 /// Observations of an agent about its cluster.
 #[derive(Debug)]

@@ -3,18 +3,18 @@
 //! [`Mdns`] implements the protocol; this file turns its actions into the agent's. Invariant: if discovery cannot work
 //! at all, the log says so once, not with every poll.
 
-use crate::config::{Discover, Family};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, JoinPurpose};
-use crate::io::Socket;
-use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
+use villein_config::{Discover, Family};
 use villein_core::config::Config as NodeConfig;
 use villein_core::mdns::{self, Action, Input, Mdns, Via};
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::io::Socket;
+use villein_model::text::escape;
 
 /// Discovery of one agent.
 #[derive(Debug)]

@@ -4,17 +4,17 @@
 //! older one.
 
 use super::lifecycle::Restart;
-use crate::config::Settings;
-use crate::config::enrollment::{Discard, Enrollment, KeyringOrigin, LABEL_CONFLICT, NewKey};
 use crate::cx::Cx;
 use crate::cx::request::Response;
-use crate::limits::JOIN_TOKEN_ADDRESSES;
-use crate::model::join_token::{ClusterRef, JoinToken};
 use std::path::PathBuf;
+use villein_config::Settings;
+use villein_config::enrollment::{Discard, Enrollment, KeyringOrigin, LABEL_CONFLICT, NewKey};
 use villein_core::crypto::{Key, Keyring};
 use villein_core::member::Status;
 use villein_core::store::are_related;
 use villein_core::text::Secret;
+use villein_model::join_token::{ClusterRef, JoinToken};
+use villein_model::limits::JOIN_TOKEN_ADDRESSES;
 use villein_rpc::Reply;
 use villein_rpc::enrollment::Token;
 

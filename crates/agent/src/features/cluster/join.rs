@@ -6,21 +6,21 @@
 //!
 //! Invariant: each join ends with one `JoinEnded`, and waits for nothing but lookups and the node.
 
-use crate::config::entry::join::Target;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, JoinOutcome, JoinPurpose, ReplyTo};
-use crate::io::{Lookup, ResolveId};
-use crate::limits::{HEALING_CONTACTS, JOIN_ADDRESSES, JOIN_LOOKUPS, JOINS};
-use crate::model::contact::ConnectFailure;
-use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::Peekable;
 use std::net::SocketAddr;
+use villein_config::entry::join::Target;
 use villein_core::command::{Command, Reply};
 use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
+use villein_model::contact::ConnectFailure;
+use villein_model::io::{Lookup, ResolveId};
+use villein_model::limits::{HEALING_CONTACTS, JOIN_ADDRESSES, JOIN_LOOKUPS, JOINS};
+use villein_model::text::escape;
 
 /// All running joins.
 #[derive(Debug, Default)]

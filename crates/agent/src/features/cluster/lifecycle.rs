@@ -4,21 +4,21 @@
 //! host are stopped or left to the next agent ([`shutdown`]), and an agent that will come back announces it.
 //! Invariant: after [`Phase::Done`] the agent prints and does nothing more.
 
-use crate::config::entry::join;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, JoinPurpose, ReplyTo, Transition};
 use crate::cx::ids::ChildOwner;
 use crate::cx::request::{RequestId, Response};
 use crate::features::cluster::banner;
-use crate::io::{ChildId, Kill, Printed, Signal};
-use crate::limits::{ENDING_QUESTION, LEAVE_ALLOWANCE, RELOAD_BEFORE_STOP};
-use crate::model::shutdown::{self, Departure, Ending};
-use crate::model::tags;
-use crate::text::escape;
+use villein_config::entry::join;
 use villein_core::command::{Command, Outage, Reply};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{ChildId, Kill, Printed, Signal};
+use villein_model::limits::{ENDING_QUESTION, LEAVE_ALLOWANCE, RELOAD_BEFORE_STOP};
+use villein_model::shutdown::{self, Departure, Ending};
+use villein_model::tags;
+use villein_model::text::escape;
 
 /// Exit status for a start that would fail again until the settings are corrected: `EX_CONFIG` of `sysexits.h`. The
 /// package's systemd unit names it, so that the service is not restarted.

@@ -7,25 +7,25 @@
 
 use super::enrollment::Plan;
 use super::lifecycle::Restart;
-use crate::config::enrollment::{Enrollment, KeyringOrigin};
-use crate::config::kept::keys_text;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::request::{RequestId, Response};
-use crate::io::SaveId;
-use crate::limits::{HEALTH_PUBLISH_RETRY, KEPT_CHANGES};
-use crate::model::tags::TagChange;
-use crate::text::escape;
-use crate::text::gojson::{self, Object};
 use std::collections::VecDeque;
 use std::path::PathBuf;
+use villein_config::enrollment::{Enrollment, KeyringOrigin};
+use villein_config::kept::keys_text;
 use villein_core::command::{Command, CommandError, Reply};
 use villein_core::crypto::Key;
 use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_core::text::Secret;
 use villein_core::time::Instant;
+use villein_model::io::SaveId;
+use villein_model::limits::{HEALTH_PUBLISH_RETRY, KEPT_CHANGES};
+use villein_model::tags::TagChange;
+use villein_model::text::escape;
+use villein_model::text::gojson::{self, Object};
 
 /// Changes that are to be written to files.
 #[derive(Debug, Default)]
@@ -254,16 +254,6 @@ impl Persistence {
             }
         }
         None
-    }
-}
-
-impl TagChange {
-    pub(crate) fn applied_to(&self, mut tags: Tags) -> Tags {
-        for name in &self.delete {
-            tags.remove(name);
-        }
-        tags.extend(self.set.clone());
-        tags
     }
 }
 

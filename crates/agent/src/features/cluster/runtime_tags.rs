@@ -6,19 +6,19 @@
 
 use std::collections::BTreeSet;
 
-use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
-use crate::model::tags::{TagChange, is_reserved};
-use crate::text::escape;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use villein_config::Settings;
 use villein_core::command::Command;
 use villein_core::limits::META;
 use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::wire::serf::encode_meta;
+use villein_model::tags::{TagChange, is_reserved};
+use villein_model::text::escape;
 
 /// Stands for a tag that is not there.
 const NONE: &str = "-";

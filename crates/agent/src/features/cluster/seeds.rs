@@ -9,10 +9,9 @@
 //!
 //! Invariant: only the retry join can end the agent; healing logs nothing at INFO unless it found members.
 
-use crate::config::entry::join::Target;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, JoinOutcome, JoinPurpose, ReplyTo};
-use crate::limits::{BOOTSTRAP_DIALERS, FIRST_RETRY, HEALING_PATIENCE, SLOW_LOOKUP};
+use villein_config::entry::join::Target;
 use villein_core::command::Command;
 use villein_core::gotext;
 use villein_core::limits::{SEED, SEEDS};
@@ -20,6 +19,7 @@ use villein_core::note::Level;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
+use villein_model::limits::{BOOTSTRAP_DIALERS, FIRST_RETRY, HEALING_PATIENCE, SLOW_LOOKUP};
 
 /// The seeds of one agent.
 #[derive(Debug)]

@@ -6,15 +6,15 @@
 //! destination can be sent, nothing is logged; the end of an outage is logged if its beginning was; this file needs no
 //! timer.
 
-use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
-use crate::limits::{MUTE_PATIENCE, MUTE_REMINDER, SEND_SETTLED};
-use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
+use villein_config::Settings;
 use villein_core::command::Command;
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_model::limits::{MUTE_PATIENCE, MUTE_REMINDER, SEND_SETTLED};
+use villein_model::text::escape;
 
 /// Recent results of sending on the gossip socket.
 #[derive(Debug)]
@@ -126,8 +126,8 @@ impl SendFailures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Machine;
     use std::net::Ipv4Addr;
+    use villein_config::Machine;
     use villein_core::config::Config as NodeConfig;
     use villein_core::member::WireAddr;
     use villein_core::time::Duration;

@@ -7,12 +7,12 @@
 
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::limits::{LONELY_AGAIN, LONELY_JOIN, LONELY_LEADER};
-use crate::model::contact::missing_members;
 use villein_core::note::Level;
 use villein_core::snapshot::{Snapshot, Standing};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
+use villein_model::contact::missing_members;
+use villein_model::limits::{LONELY_AGAIN, LONELY_JOIN, LONELY_LEADER};
 
 #[derive(Debug)]
 pub(super) struct Solitude {

@@ -1,15 +1,16 @@
 //! The cluster feature alone.
 
 use super::{Cluster, Input, JoinFailureKind, LifecycleState, RuntimeTags};
-use crate::config::Settings;
 use crate::cx::effect::JoinPurpose;
-use crate::cx::testing::{CLIENT, TestCx, config};
-use crate::model::contact::{ConnectFailure, StaleReason};
+use crate::cx::testing::{CLIENT, TestCx};
 use std::net::SocketAddr;
+use villein_config::Settings;
+use villein_config::testing::config;
 use villein_core::command::Reply;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Instant;
+use villein_model::contact::{ConnectFailure, StaleReason};
 
 fn start(config: Settings) -> (Cluster, TestCx) {
     let mut settings = config;

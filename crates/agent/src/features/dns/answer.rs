@@ -10,10 +10,10 @@ use super::message::{Answer, IN, Name, Outcome, Question, Section, Transport, ki
 use super::name;
 use super::rotation::Turn;
 use super::targets::Targets;
-use crate::limits::DNS_RECORDS;
-use crate::model::domain::{Domain, is_label};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use villein_core::text::Text;
+use villein_model::domain::{Domain, is_label};
+use villein_model::limits::DNS_RECORDS;
 
 /// Seconds for which resolvers may keep an answer. Members come and go, and the agent answers from memory.
 const TTL: u32 = 1;

@@ -9,11 +9,12 @@
 use super::message::Outcome;
 use super::{Dns, Input};
 use crate::cx::Cx;
-use crate::io::{Conn, ConnOp, Outbox};
-use crate::limits::{DNS_HELD, DNS_HOLD};
+use crate::io::Outbox;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_core::time::Instant;
+use villein_model::io::{Conn, ConnOp};
+use villein_model::limits::{DNS_HELD, DNS_HOLD};
 
 /// The queries and connections that wait.
 #[derive(Debug)]

@@ -8,8 +8,8 @@
 //! Invariant: an answer is never longer than its limit.
 
 use super::name;
-use crate::limits::DNS_LOCAL_DATAGRAM;
-use crate::model::domain::LABEL;
+use villein_model::domain::LABEL;
+use villein_model::limits::DNS_LOCAL_DATAGRAM;
 
 /// Types of records and questions.
 pub(super) mod kind {

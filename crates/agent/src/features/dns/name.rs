@@ -3,7 +3,7 @@
 //! A name from a question is a key of the index as it is, apart from its case. No length is the code of a letter, so the
 //! case of a whole name can be changed or ignored at once.
 
-use crate::model::domain::is_label;
+use villein_model::domain::is_label;
 
 /// Longest name.
 pub(super) const LONGEST: usize = 254;

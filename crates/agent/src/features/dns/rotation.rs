@@ -5,8 +5,8 @@
 //! a factor with the number of hosts would never see some of them. A counter for each name would not help, because it
 //! would start again with each change.
 
-use crate::limits::DNS_NEAR;
 use villein_core::time::Duration;
+use villein_model::limits::DNS_NEAR;
 
 /// Distance to a member that has not been measured yet.
 pub(super) const UNKNOWN: Duration = Duration::MAX;

@@ -4,10 +4,11 @@
 //! one query; after that its connection is not read either.
 
 use crate::cx::buffers::trim;
-use crate::io::{Conn, ConnOp, Outbox};
-use crate::limits::DNS_WINDOW_BYTES;
+use crate::io::Outbox;
 use std::net::SocketAddr;
 use villein_core::time::Instant;
+use villein_model::io::{Conn, ConnOp};
+use villein_model::limits::DNS_WINDOW_BYTES;
 
 /// One connection.
 #[derive(Debug)]

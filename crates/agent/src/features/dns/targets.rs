@@ -6,11 +6,14 @@
 //! Invariant: only the target of a CNAME that this agent has just answered with is looked up, so it is no recursor.
 
 use super::name;
-use crate::io::{Lookup, Outbox, ResolveId};
-use crate::limits::{DNS_TARGET_FRESH, DNS_TARGET_LOOKUPS, DNS_TARGET_USABLE, DNS_TARGET_WAIT, DNS_TARGETS};
+use crate::io::Outbox;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::time::Instant;
+use villein_model::io::{Lookup, ResolveId};
+use villein_model::limits::{
+    DNS_TARGET_FRESH, DNS_TARGET_LOOKUPS, DNS_TARGET_USABLE, DNS_TARGET_WAIT, DNS_TARGETS,
+};
 
 /// The first ID of these lookups. Joins count theirs from 0.
 const FIRST_LOOKUP: u64 = 1 << 63;

@@ -6,12 +6,12 @@ use super::index::tests::{index, member};
 use super::message::{DATAGRAM, Question, Transport, kind};
 use super::rotation::Turn;
 use super::targets::Targets;
-use crate::model::domain::Domain;
 use proptest::prelude::*;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use std::net::IpAddr;
 use villein_core::member::{Member, WireAddr};
+use villein_model::domain::Domain;
 
 fn zone() -> Zone {
     Zone::new(&Domain::parse("cluster.internal").expect("it is one"), "dc1", b"db1.example")
@@ -340,8 +340,9 @@ proptest! {
 #[test]
 fn an_idle_connection_is_closed_at_the_deadline() {
     use super::{Dns, Input};
-    use crate::cx::testing::{TestCx, config};
-    use crate::io::ConnEvent;
+    use crate::cx::testing::TestCx;
+    use villein_config::testing::config;
+    use villein_model::io::ConnEvent;
 
     let mut test = TestCx::new(config());
     let mut dns = Dns::new(&test.settings, test.clock.now);

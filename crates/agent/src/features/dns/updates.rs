@@ -7,14 +7,14 @@ use super::index::{DUTY, Index, Source};
 use super::name;
 use super::rotation::UNKNOWN;
 use crate::cx::Cx;
-use crate::limits::{DNS_CHANGES_SLICE, DNS_DISTANCES_SLICE, DNS_INDEX_AGE};
-use crate::model::service::Provider;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::Node;
 use villein_core::member::{Absence, MemberHead};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{DNS_CHANGES_SLICE, DNS_DISTANCES_SLICE, DNS_INDEX_AGE};
+use villein_model::service::Provider;
 
 #[derive(Debug, Default)]
 pub(super) struct Updates {
@@ -126,8 +126,9 @@ fn distance(name: &[u8], node: &Node) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cx::testing::{TestCx, config};
+    use crate::cx::testing::TestCx;
     use crate::features::dns::index::tests::{index, member};
+    use villein_config::testing::config;
 
     #[test]
     fn burst_of_changes_is_indexed_in_slices_without_a_question() {

@@ -4,13 +4,13 @@ use super::leaders::Candidacy;
 use super::{Client, Duties, LockRequest, notify, voters};
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
-use crate::io::Conn;
-use crate::text::escape;
 use villein_core::election::{self, LeaseNumber};
 use villein_core::lease::{self, Grip, Want, WantId};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::Conn;
+use villein_model::text::escape;
 use villein_rpc::request::{Lock, Resume};
 use villein_rpc::response::{Held, LeaseRecord};
 

@@ -2,25 +2,25 @@
 //!
 //! Invariant: a guard's report counts for as long as its connection is open.
 
-use super::guard::protocol::{self, EndedTerm, GuardOrder, GuardStatus};
 use super::{Duties, LeaseState, launch};
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
-use crate::io::Conn;
-use crate::io::tls::Validity;
-use crate::limits::{DUTY_ADDRESSES, GUARD_PING, GUARD_PINGS_MISSED, GUARD_SILENCE};
-use crate::model::floating::mac_text;
-use crate::model::leaders::Table;
-use crate::model::peer::PeerMessage;
-use crate::model::presence::Presence;
-use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use villein_config::guard::protocol::{self, EndedTerm, GuardOrder, GuardStatus};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::floating::mac_text;
+use villein_model::io::Conn;
+use villein_model::io::tls::Validity;
+use villein_model::leaders::Table;
+use villein_model::limits::{DUTY_ADDRESSES, GUARD_PING, GUARD_PINGS_MISSED, GUARD_SILENCE};
+use villein_model::peer::PeerMessage;
+use villein_model::presence::Presence;
+use villein_model::text::escape;
 use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Ability, LockState};
 use villein_rpc::response::LeaseRecord;

@@ -5,8 +5,6 @@ use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
-use crate::io::{ChildId, ChildStatus, Conn, FileContents, FileId, Printed};
-use crate::model::shutdown::Departure;
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::io::StreamId;
@@ -14,6 +12,8 @@ use villein_core::lease::WantId;
 use villein_core::member::{CallNews, Member, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::io::{ChildId, ChildStatus, Conn, FileContents, FileId, Printed};
+use villein_model::shutdown::Departure;
 use villein_rpc::duties::{GuardReport, MoveDuty};
 use villein_rpc::request::{Lock, LockState};
 

@@ -1,15 +1,15 @@
 //! Turns a configured duty into the command line, environment and settings of its guard.
 
-use super::guard::protocol::{self, CheckMethod, DutySpec, GuardSettings, Tls};
-use super::guard::{self, Nanos};
-use crate::config::Settings;
-use crate::config::entry::check::{CheckRule, Method};
-use crate::config::entry::duty::DutyRule;
 use crate::cx::Cx;
-use crate::io::Program;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use villein_config::Settings;
+use villein_config::entry::check::{CheckRule, Method};
+use villein_config::entry::duty::DutyRule;
+use villein_config::guard::protocol::{self, CheckMethod, DutySpec, GuardSettings, Tls};
+use villein_config::guard::{self, Nanos};
 use villein_core::text::Text;
+use villein_model::io::Program;
 
 /// The path of the marker which shows that a duty has stopped cleanly.
 pub(super) fn stop_marker(snapshot: &Path, name: &[u8]) -> Vec<u8> {

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use crate::cx::Cx;
-use crate::limits::VOTER_MISSING;
-use crate::model::voters::why_no_calls;
-use crate::text::escape;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::limits::VOTER_MISSING;
+use villein_model::text::escape;
+use villein_model::voters::why_no_calls;
 
 /// Voters that are missing, each with the time of the next warning.
 #[derive(Debug, Default)]

@@ -11,7 +11,6 @@
 
 mod clients;
 mod elections;
-pub mod guard;
 mod guards;
 mod handover;
 mod input;
@@ -57,9 +56,6 @@ use crate::cx::Cx;
 use crate::cx::broadcast::Broadcast;
 use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
-use crate::io::{FileContents, FileId};
-use crate::model::peer::{KnownLeases, PeerMessage, trailer};
-use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -69,6 +65,9 @@ use villein_core::member::{CallNews, Member, MemberEventKind};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
+use villein_model::io::{FileContents, FileId};
+use villein_model::peer::{KnownLeases, PeerMessage, trailer};
+use villein_model::text::escape;
 use villein_rpc::response::{Held, LeaseRecord, Parting, Voter};
 
 /// First bytes of a message about leases. Other messages between agents begin with the number of a test, which is random.

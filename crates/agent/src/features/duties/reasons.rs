@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use super::voters::longest_ends_in;
 use crate::cx::Cx;
-use crate::model::voters::why_no_calls;
-use crate::text::escape;
 use villein_core::gotext::duration;
 use villein_core::lease::Why;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::text::escape;
+use villein_model::voters::why_no_calls;
 
 /// The reason, with a remedy if the reader may be able to do something.
 pub(super) fn describe(why: &Why, silent: &BTreeMap<Text, Instant>, cx: &Cx<'_>) -> String {

@@ -4,11 +4,6 @@ use super::listing::Listing;
 use super::offers::AddressSet;
 use super::{Duties, MoveCounts, Unreachable};
 use crate::cx::Cx;
-use crate::io::Conn;
-use crate::io::tls::Validity;
-use crate::model::elections::ElectionView;
-use crate::model::leaders::Table;
-use crate::model::peer::{KnownLeases, Offer, PeerMessage};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_core::catalog::Lists;
@@ -18,6 +13,11 @@ use villein_core::member::Member;
 use villein_core::store::{LeaseStatus, lease_status, uses_other_list};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::elections::ElectionView;
+use villein_model::io::Conn;
+use villein_model::io::tls::Validity;
+use villein_model::leaders::Table;
+use villein_model::peer::{KnownLeases, Offer, PeerMessage};
 use villein_rpc::request::Ability;
 use villein_rpc::response::DutyAddresses;
 
@@ -82,7 +82,7 @@ impl<'a> Report<'a> {
             let leads = matches!(self.leases().get(&state.name), Some(LeaseState::Held(_)));
             let cause = match () {
                 () if is_stuck => Cause::Stuck,
-                () if super::guard::is_check_failure(&state.why) => Cause::CheckFails,
+                () if villein_config::guard::is_check_failure(&state.why) => Cause::CheckFails,
                 () if leads && state.state == Ability::Unable => Cause::OnProbation,
                 () => Cause::CommandFails,
             };

@@ -7,18 +7,18 @@
 //! Invariant: each of those hosts has passed [`SHARED_PASSES`] runs in a row after it saw that the others pass. So a former
 //! primary whose last result is merely old proves nothing.
 
-use super::guard::protocol;
 use super::guards::Guards;
 use super::offers::OfferTable;
 use super::{Duties, LeaseState, launch};
-use crate::config::entry::duty::DutyRule;
 use crate::cx::Cx;
-use crate::limits::SHARED_PASSES;
-use crate::model::marker::{CheckStage, Marker};
-use crate::model::presence::Presence;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use villein_config::entry::duty::DutyRule;
+use villein_config::guard::protocol;
 use villein_core::text::Text;
+use villein_model::limits::SHARED_PASSES;
+use villein_model::marker::{CheckStage, Marker};
+use villein_model::presence::Presence;
 use xxhash_rust::xxh64::xxh64;
 
 /// The duties whose check this host has seen shared, each with the fingerprint of that check.

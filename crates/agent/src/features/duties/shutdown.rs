@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Duties;
 use crate::cx::Cx;
-use crate::limits::{CLEARING, CLEARING_STUCK};
-use crate::model::shutdown::{Departure, Ending};
-use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_core::{election, lease};
+use villein_model::limits::{CLEARING, CLEARING_STUCK};
+use villein_model::shutdown::{Departure, Ending};
+use villein_model::text::escape;
 use villein_rpc::response::LeaseRecord;
 
 /// End of the agent, as far as its duties are concerned.

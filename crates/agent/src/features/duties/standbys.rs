@@ -14,20 +14,20 @@ use super::shared_checks::{Proofs, SharedChecks};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ListPart};
 use crate::cx::state_file::{Outcome, StateFile};
-use crate::io::{FileContents, FileId};
-use crate::limits::{
-    OUTAGE_HOST_NAME, PROBLEM_NAMES, REMOVAL_ANNOUNCED, REMOVAL_REFUTED, REMOVALS, STANDBY_LIST_AWAITED,
-    STANDBY_SETTLED, STANDBYS_REMEMBERED, review_pause,
-};
-use crate::model::marker::Marker;
-use crate::model::out_of_service::{self, OutOfService};
-use crate::model::presence::Presence;
 use serde::{Deserialize, Serialize};
 use villein_core::catalog::Lists;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
+use villein_model::io::{FileContents, FileId};
+use villein_model::limits::{
+    OUTAGE_HOST_NAME, PROBLEM_NAMES, REMOVAL_ANNOUNCED, REMOVAL_REFUTED, REMOVALS, STANDBY_LIST_AWAITED,
+    STANDBY_SETTLED, STANDBYS_REMEMBERED, review_pause,
+};
+use villein_model::marker::Marker;
+use villein_model::out_of_service::{self, OutOfService};
+use villein_model::presence::Presence;
 use villein_rpc::response::Duty;
 
 /// First bytes of the file. The [`Peers`] follow in postcard, and since 0.8 the [`Proofs`], which earlier releases ignore.

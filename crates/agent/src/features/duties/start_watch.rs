@@ -6,10 +6,10 @@ use super::guards::Guards;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
-use crate::limits::MOVE_POLL;
-use crate::model::leaders::Term;
-use crate::model::peer::PeerMessage;
 use villein_core::time::Instant;
+use villein_model::leaders::Term;
+use villein_model::limits::MOVE_POLL;
+use villein_model::peer::PeerMessage;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StartWatch {

@@ -4,19 +4,19 @@
 //! voter has granted. A third, in the run directory, has all its grants: a voter writes it at an orderly exit, and the next
 //! one removes it before it votes.
 
-use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::ids::FileOwner;
-use crate::io::{Contents, FileContents, FileId, FileOp};
-use crate::text::escape;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
+use villein_config::Settings;
 use villein_core::lease::Input;
 use villein_core::note::Level;
 use villein_core::time::Duration;
+use villein_model::io::{Contents, FileContents, FileId, FileOp};
+use villein_model::text::escape;
 
 /// What the files hold: the bound, and the longest time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -201,7 +201,8 @@ fn path(settings: &Settings, name: &str) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cx::testing::{TestCx, config};
+    use crate::cx::testing::TestCx;
+    use villein_config::testing::config;
 
     #[test]
     fn damaged_duration_counts_as_unknown() {

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Report, reasons, standbys};
 use crate::cx::Cx;
-use crate::limits::PROBLEM_NAMES;
-use crate::model::out_of_service::OutOfService;
-use crate::model::peer::{KnownLease, KnownLeases, Offer};
-use crate::model::problem::listed;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::limits::PROBLEM_NAMES;
+use villein_model::out_of_service::OutOfService;
+use villein_model::peer::{KnownLease, KnownLeases, Offer};
+use villein_model::problem::listed;
 use villein_rpc::Reply;
 use villein_rpc::response::{Duties, Duty, Holder, Stuck, VoterState};
 

@@ -7,24 +7,23 @@
 //! each start. The guard of a removed duty is asked to stop once, and is never killed, because it must first stop its job.
 //! If a guard may have left processes behind, another one cleans up, even on a host that is out of service.
 
-use super::guard;
 use super::launch::{guard_of, stop_marker, token};
-use crate::config::entry::duty::DutyRule;
 use crate::cx::Cx;
 use crate::cx::child::timeout::reason;
 use crate::cx::ids::{ChildOwner, FileOwner};
 use crate::cx::request::{RequestId, Response};
-use crate::io::{ChildId, ChildStatus, Conn, Contents, FileContents, FileId, FileOp, Kill, Printed};
-use crate::limits::{GUARD_LOOK, GUARD_PAUSES, WRITABLE_RETRY};
-use crate::text::escape;
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
-use std::path::PathBuf;
+use villein_config::entry::duty::DutyRule;
+use villein_config::guard::{guard_file, token_file};
 use villein_core::gotext::duration;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{ChildId, ChildStatus, Conn, Contents, FileContents, FileId, FileOp, Kill, Printed};
+use villein_model::limits::{GUARD_LOOK, GUARD_PAUSES, WRITABLE_RETRY};
+use villein_model::text::escape;
 use villein_rpc::response::LeaseRecord;
 
 /// The duties that this host offers, and those whose guard still ends.
@@ -364,19 +363,7 @@ impl Supervisor {
     }
 }
 
-/// File on which the guard of a duty has a lock for as long as it lives. `folder` is the beginning of its path, as the
-/// guard is told it.
-pub fn guard_file(folder: &[u8], name: &[u8]) -> PathBuf {
-    let own = format!(".{}.guard", guard::file_name(name));
-    OsString::from_vec([folder, own.as_bytes()].concat()).into()
-}
-
 /// The ID of each update of the [`token_file`]. It lies above all counted IDs, so its result is recognised without any state.
 fn token_update() -> FileId {
     FileOwner::Guards.id(1 << 55)
-}
-
-/// Private file with the current `rpc_auth`, which exists only if guards need that. `folder` is as in [`guard_file`].
-pub fn token_file(folder: &[u8]) -> PathBuf {
-    OsString::from_vec([folder, b".token"].concat()).into()
 }

@@ -1,17 +1,17 @@
 //! The duties feature alone.
 
-use super::guard::protocol::{GuardStatus, encode};
 use super::{Cause, Duties, Input, LeaseState, LockRequest};
-use crate::config::File;
-use crate::config::Settings;
-use crate::config::raw::RawDuty;
 use crate::cx::request::Response;
-use crate::cx::testing::configured;
-use crate::cx::testing::{CLIENT, TestCx, config};
-use crate::io::{Action, FileId};
-use crate::limits::WRITABLE_RETRY;
-use crate::model::shutdown::{Departure, Ending};
+use crate::cx::testing::{CLIENT, TestCx};
+use crate::io::Action;
+use villein_config::guard::protocol::{GuardStatus, encode};
+use villein_config::raw::RawDuty;
+use villein_config::testing::{config, configured};
+use villein_config::{File, Settings};
 use villein_core::time::Duration;
+use villein_model::io::FileId;
+use villein_model::limits::WRITABLE_RETRY;
+use villein_model::shutdown::{Departure, Ending};
 use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Ability, Lock, LockState};
 use villein_rpc::response::LeaseRecord;

@@ -3,12 +3,12 @@
 use super::Duties;
 use super::storage::Found;
 use crate::cx::Cx;
-use crate::model::remedy::{self, Remedy};
 use villein_core::lease::{self, Leases, Past, Terms, expect_stop_time};
 use villein_core::note::Level;
 use villein_core::store::{adopt, resume_leases};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::remedy::{self, Remedy};
 use villein_rpc::request::Resume;
 
 impl Duties {

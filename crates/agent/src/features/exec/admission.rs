@@ -6,11 +6,11 @@
 
 use super::key_history::KeyHistory;
 use crate::client::exec::{Nonce, Proof, Statement, hash};
-use crate::config::entry::exec::{Allowed, AuthorizedKey};
 use crate::cx::Cx;
-use crate::model::peer::Request;
-use crate::model::records;
-use crate::text::escape;
+use villein_config::entry::exec::{Allowed, AuthorizedKey};
+use villein_model::peer::Request;
+use villein_model::records;
+use villein_model::text::escape;
 
 const NO_KEYS: &str = "this host requires signed requests, but lists no key: add one to exec.authorized_keys, or set exec.require_signature to false to let all members run commands";
 pub(super) const UNKNOWN_HISTORY: &str = "this host cannot read from its state directory whether it has had signing keys: repair that, or set exec.require_signature";

@@ -6,16 +6,16 @@
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
-use crate::io::{ChildStatus, Conn};
-use crate::limits::{EXEC_INPUT, EXEC_POSTPONED};
-use crate::model::peer::{PeerMessage, Piece, Request, trailer};
-use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
 use villein_core::member::{Absence, CallNews, PeerKind, Status};
+use villein_model::io::{ChildStatus, Conn};
+use villein_model::limits::{EXEC_INPUT, EXEC_POSTPONED};
+use villein_model::peer::{PeerMessage, Piece, Request, trailer};
+use villein_model::text::escape;
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Text, request};
 

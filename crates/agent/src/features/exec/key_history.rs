@@ -5,7 +5,7 @@
 
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
-use crate::io::{FileContents, FileId};
+use villein_model::io::{FileContents, FileId};
 
 const CONTENTS: &[u8] = b"villein signed-exec 1\n";
 

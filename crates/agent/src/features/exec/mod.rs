@@ -1,7 +1,7 @@
 //! Commands on other hosts: `villein exec`.
 //!
 //! A client asks its agent to have a command run by the agent of another host. The two agents exchange
-//! [`PeerMessage`](crate::model::peer::PeerMessage)s in a call. [`client`] is the side that asks, [`runner`] the side that
+//! [`PeerMessage`](villein_model::peer::PeerMessage)s in a call. [`client`] is the side that asks, [`runner`] the side that
 //! runs the command if [`admission`] allows it. The client decides how many hosts run it at a time, and signs the request if
 //! a host demands that (exec.md 1).
 
@@ -15,11 +15,11 @@ use self::client::{Requests, Signing};
 use self::runner::Runner;
 use crate::cx::Cx;
 use crate::cx::request::RequestId;
-use crate::io::{ChildId, ChildStatus, Conn, FileContents, FileId, Printed};
 use villein_core::command::Reply;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::time::Instant;
+use villein_model::io::{ChildId, ChildStatus, Conn, FileContents, FileId, Printed};
 use villein_rpc::request;
 
 /// The exec feature.

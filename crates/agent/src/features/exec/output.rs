@@ -3,11 +3,11 @@
 //! Long output is reduced to its head and tail, cut at line boundaries. Each part is sent only on request, because the client
 //! may read slowly. Invariant: omitted bytes are counted.
 
-use crate::io::{ChildStatus, Printed};
-use crate::limits::EXEC_PART;
-use crate::model::peer::{PeerMessage, Piece};
 use std::collections::VecDeque;
 use villein_core::excerpt;
+use villein_model::io::{ChildStatus, Printed};
+use villein_model::limits::EXEC_PART;
+use villein_model::peer::{PeerMessage, Piece};
 
 /// Output that is not sent yet, and the end of the command.
 #[derive(Debug)]

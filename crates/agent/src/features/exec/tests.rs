@@ -2,22 +2,24 @@
 
 use super::{Exec, Input, Report};
 use crate::client::exec::{Nonce, Proof, Selector, Statement, hash};
-use crate::config::entry::exec::{Allowed, AuthorizedKey};
-use crate::config::{File, values};
 use crate::cx::effect::Effect;
 use crate::cx::ids::FileOwner;
 use crate::cx::request::Response;
-use crate::cx::testing::{CLIENT, TestCx, config};
-use crate::io::{Action, FileContents};
-use crate::limits::{EXEC_HISTORY_WAIT, EXEC_NONCE_LIFETIME};
-use crate::model::peer::{PeerMessage, Request, trailer};
-use crate::model::ssh::{PublicKey, Signature};
+use crate::cx::testing::{CLIENT, TestCx};
+use crate::io::Action;
 use ed25519_dalek::{Signer as _, SigningKey};
+use villein_config::entry::exec::{Allowed, AuthorizedKey};
+use villein_config::testing::config;
+use villein_config::{File, values};
 use villein_core::command::Command;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::time::Duration;
+use villein_model::io::FileContents;
+use villein_model::limits::{EXEC_HISTORY_WAIT, EXEC_NONCE_LIFETIME};
+use villein_model::peer::{PeerMessage, Request, trailer};
+use villein_model::ssh::{PublicKey, Signature};
 use villein_rpc::request;
 use villein_rpc::response::{ExecEnd, ExecRecord};
 

@@ -4,15 +4,15 @@
 //! connection only to where the file sends traffic anyway.
 
 use super::loaded::mentions;
-use crate::config::entry::file::{FileRule, Probing};
-use crate::io::is_link_local;
-use crate::limits::BACKENDS_PROBED_ONCE;
-use crate::model::host::Host;
-use crate::model::service::Services;
-use crate::render::mentions::Mentions;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use villein_config::entry::file::{FileRule, Probing};
 use villein_core::text::Text;
+use villein_model::host::Host;
+use villein_model::io::is_link_local;
+use villein_model::limits::BACKENDS_PROBED_ONCE;
+use villein_model::render::mentions::Mentions;
+use villein_model::service::Services;
 use villein_template::Names;
 
 /// An address to which a file sends traffic.

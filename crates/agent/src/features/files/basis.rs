@@ -6,22 +6,22 @@
 //!
 //! Invariant: while the member list is stale, no other host enters or leaves that view.
 
-use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
-use crate::limits::LONELY_FILES;
-use crate::model::contact::StaleReason;
-use crate::model::host::Host;
-use crate::model::records::of_member;
-use crate::model::service::{Provider, ServiceName, Services};
-use crate::render::Form;
-use crate::render::selector::{Choice, Chosen, choose_services};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use villein_config::entry::file::FileRule;
 use villein_core::catalog::List;
 use villein_core::member::{Member, MemberHead, Status};
 use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::contact::StaleReason;
+use villein_model::host::Host;
+use villein_model::limits::LONELY_FILES;
+use villein_model::records::of_member;
+use villein_model::render::Form;
+use villein_model::render::selector::{Choice, Chosen, choose_services};
+use villein_model::service::{Provider, ServiceName, Services};
 use villein_rpc::response;
 use villein_template::Names;
 

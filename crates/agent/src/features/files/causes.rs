@@ -2,12 +2,12 @@
 //!
 //! Invariant: it keeps a few names, however many hosts change, and each name has its latest health.
 
-use crate::limits::FILE_CAUSES_NAMED;
-use crate::model::service::Health;
-use crate::model::service::changes::Change;
-use crate::text::escape;
 use std::fmt;
 use villein_core::text::Text;
+use villein_model::limits::FILE_CAUSES_NAMED;
+use villein_model::service::Health;
+use villein_model::service::changes::Change;
+use villein_model::text::escape;
 
 #[derive(Debug, Default)]
 pub(super) struct Causes {
@@ -74,7 +74,7 @@ impl fmt::Display for Causes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::service::provider::tests::provider;
+    use villein_model::service::testing::provider;
 
     /// The causes for a file that reads `web`, after each host has gone from one tag of services to another.
     fn causes(changes: &[(&str, &str, &str)]) -> String {

@@ -4,10 +4,10 @@
 //! restart, so their leave is final only after [`LEAVE_GRACE`]. Any other leave is final at once.
 
 use crate::cx::Cx;
-use crate::limits::LEAVE_GRACE;
 use villein_core::Node;
 use villein_core::member::{Absence, MemberHead, Status};
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::LEAVE_GRACE;
 
 /// Whether this member has left, but may only be rebooting or restarting.
 pub(crate) fn may_return(name: &[u8], node: &Node) -> bool {

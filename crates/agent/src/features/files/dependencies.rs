@@ -5,20 +5,20 @@
 
 use super::basis::leaders;
 use super::job::Snapshot;
-use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
-use crate::model::host::Host;
-use crate::model::marker::Marker;
-use crate::model::records::{of_member, status};
-use crate::model::service::{Provider, SERVICES, Services};
-use crate::model::{https, out_of_service};
-use crate::render::extras::Extras;
-use crate::render::selector::choose_services;
-use crate::render::{Contents, Form, keep_last};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use villein_config::entry::file::FileRule;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
+use villein_model::host::Host;
+use villein_model::marker::Marker;
+use villein_model::records::{of_member, status};
+use villein_model::render::extras::Extras;
+use villein_model::render::selector::choose_services;
+use villein_model::render::{Contents, Form, keep_last};
+use villein_model::service::{Provider, SERVICES, Services};
+use villein_model::{https, out_of_service};
 use villein_rpc::response;
 use villein_template::{Names, Reads};
 

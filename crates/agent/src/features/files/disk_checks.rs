@@ -11,13 +11,13 @@ use super::update::sidecars::check_command;
 use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
 use crate::cx::ids::ChildOwner;
-use crate::io::{ChildId, ChildStatus};
-use crate::limits::{DISK_CHECK_INTERVAL, DISK_CHECK_POSTPONED, DISK_CHECK_SOON, FILE_COMMAND};
-use crate::text::escape;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_model::io::{ChildId, ChildStatus};
+use villein_model::limits::{DISK_CHECK_INTERVAL, DISK_CHECK_POSTPONED, DISK_CHECK_SOON, FILE_COMMAND};
+use villein_model::text::escape;
 
 #[derive(Debug, Default)]
 pub(super) struct DiskChecks {

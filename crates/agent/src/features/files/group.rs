@@ -16,15 +16,15 @@ use super::schedule::{Schedule, Urgency};
 
 use super::update::{ProcessView, Program, Purpose, Revisions, Target, Task};
 use super::verdicts::Sighting;
-use crate::config::entry::file::{FileRule, Probing};
-use crate::config::generation::Withdrawn;
 use crate::cx::Cx;
-use crate::limits::{FILE_LOOK, LOADED_AGAIN};
-use crate::model::contact::StaleReason;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use villein_config::entry::file::{FileRule, Probing};
+use villein_config::generation::Withdrawn;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::contact::StaleReason;
+use villein_model::limits::{FILE_LOOK, LOADED_AGAIN};
 use xxhash_rust::xxh64::xxh64;
 
 /// Files with the same `reload`, or one without.

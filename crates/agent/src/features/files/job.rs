@@ -15,18 +15,18 @@ use super::basis::keep_presumed;
 use super::dependencies::Dependencies;
 use super::loaded::mentions;
 use super::lookups::{Lack, Lookups};
-use crate::config::entry::file::FileRule;
-use crate::limits::FILE_PARTIAL_RENDERS;
-use crate::model::host::{Distances, Host};
-use crate::model::service::ServiceName;
-use crate::render::extras::Extras;
-use crate::render::revision::Revision;
-use crate::render::selector::{Chosen, choose_services, omit_expelled};
-use crate::render::{Contents, Form, keep_last, prometheus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
+use villein_config::entry::file::FileRule;
 use villein_core::member::Status;
+use villein_model::host::{Distances, Host};
+use villein_model::limits::FILE_PARTIAL_RENDERS;
+use villein_model::render::extras::Extras;
+use villein_model::render::revision::Revision;
+use villein_model::render::selector::{Chosen, choose_services, omit_expelled};
+use villein_model::render::{Contents, Form, keep_last, prometheus};
+use villein_model::service::ServiceName;
 use villein_template::Names;
 
 #[derive(Debug)]

@@ -2,11 +2,11 @@
 //!
 //! A drain waits for every file that has the host, also if the host no longer matches the file's entry.
 
-use crate::limits::REVISIONS_KNOWN;
-use crate::render::revision::Revision;
 use std::collections::{BTreeSet, VecDeque};
 use villein_core::member::Member;
 use villein_core::text::Text;
+use villein_model::limits::REVISIONS_KNOWN;
+use villein_model::render::revision::Revision;
 
 #[derive(Debug, Default)]
 pub(super) struct Loaded {

@@ -6,12 +6,12 @@
 use super::report::HoldReason;
 use super::schedule::Urgency;
 use super::verified;
-use crate::render::extras::{Lookup, Values};
-use crate::render::template::Template;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::store::kv::Scope;
 use villein_core::text::Text;
+use villein_model::render::extras::{Lookup, Values};
+use villein_model::render::template::Template;
 use xxhash_rust::xxh64::xxh64;
 
 /// Why contents cannot be made, although nothing has failed.

@@ -7,11 +7,11 @@ use super::file::GeneratedFile;
 use super::verdicts::Verdicts;
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
-use crate::io::{FileContents, FileId};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
+use villein_model::io::{FileContents, FileId};
 
 /// Head of the list.
 const HEAD: &[u8] = b"# Files that villein has written\n";

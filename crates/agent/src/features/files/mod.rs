@@ -1,6 +1,6 @@
 //! Generated files (`files` in the configuration): when each is written.
 //!
-//! The contents of a file come from the state of the cluster, never from single events. [`render`](crate::render) makes them,
+//! The contents of a file come from the state of the cluster, never from single events. [`render`](villein_model::render) makes them,
 //! and an [`update`] replaces the file together with the others that the same program reads. Nothing is written while the
 //! agent leaves, or with fewer members than `at_least`. The last good file stays then. Before the agent has joined and while it
 //! is partitioned, files follow only this host ([`basis`]).
@@ -55,27 +55,27 @@ use self::mounts::Mounts;
 use self::schedule::Urgency;
 use self::update::Purpose;
 use self::wanted_services::WantedServices;
-use crate::config::entry::file::Probing;
-use crate::config::generation::{Entry, Generation};
 use crate::cx::Cx;
 use crate::cx::file_stamps::{FileKey, FileStamps};
-use crate::io::mounts::FoundMounts;
-use crate::io::processes::Observation;
 use crate::io::render::{RenderId, RenderOutput};
-use crate::io::{ChildId, ChildStatus, FileContents, FileId};
-use crate::limits::FILE_GLANCE;
-use crate::model::contact::StaleReason;
-use crate::model::service::Provider;
-use crate::model::service::changes::Change;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use villein_config::entry::file::Probing;
+use villein_config::generation::{Entry, Generation};
 use villein_core::member::{Member, Status};
 use villein_core::snapshot::Snapshot;
 use villein_core::store::kv;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::contact::StaleReason;
+use villein_model::io::mounts::FoundMounts;
+use villein_model::io::processes::Observation;
+use villein_model::io::{ChildId, ChildStatus, FileContents, FileId};
+use villein_model::limits::FILE_GLANCE;
+use villein_model::service::Provider;
+use villein_model::service::changes::Change;
 
 /// All generated files.
 #[derive(Debug, Default)]

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use super::file::GeneratedFile;
 use super::groups::Groups;
 use crate::cx::Cx;
-use crate::io::mounts::{FoundMounts, MountGap, MountedCopy};
-use crate::limits::{MOUNTS_ANSWER, MOUNTS_INTERVAL, MOUNTS_OUTDATED, MOUNTS_PAUSE};
-use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_model::io::mounts::{FoundMounts, MountGap, MountedCopy};
+use villein_model::limits::{MOUNTS_ANSWER, MOUNTS_INTERVAL, MOUNTS_OUTDATED, MOUNTS_PAUSE};
+use villein_model::text::escape;
 
 /// Identifies the contents of a file by the time at which this agent has written them.
 type Version = Option<Instant>;

@@ -6,8 +6,9 @@ use crate::cx::child::Command;
 use crate::cx::child::output::explained;
 use crate::cx::child::timeout::redacted;
 use crate::cx::ids::FileOwner;
-use crate::io::{ChildStatus, FileContents, FileId, FileOp, Overwrite};
+use crate::io::Overwrite;
 use std::path::PathBuf;
+use villein_model::io::{ChildStatus, FileContents, FileId, FileOp};
 
 /// Judges the end of a file's `check` or `reload`.
 pub(super) fn command_result(

@@ -6,13 +6,13 @@ use super::basis::View;
 use super::lookups::Lookups;
 use crate::cx::Cx;
 use crate::cx::file_stamps::{FileKey, FileStamp, FileStamps};
-use crate::model::host::Host;
-use crate::render::Form;
-use crate::render::revision::without_revisions;
 use std::path::Path;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::wire::native;
+use villein_model::host::Host;
+use villein_model::render::Form;
+use villein_model::render::revision::without_revisions;
 use xxhash_rust::xxh64::xxh64;
 
 /// What a render has been made from.

@@ -1,18 +1,18 @@
 //! Asks a program for its revision, as its entry's `loaded` says, and reads the answer.
 
 use super::update::Reply;
-use crate::config::entry::check::Url;
-use crate::config::entry::file::RevisionSource;
-use crate::config::entry::http_check::HttpCheck;
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::ids::ChildOwner;
-use crate::io::probe::PROBE_REFUSED;
-use crate::io::{ChildId, ChildStatus, UrlProbe, http_response};
-use crate::limits::LOADED_ANSWER;
-use crate::render::revision::Revision;
-use crate::text::escape;
+use villein_config::entry::check::Url;
+use villein_config::entry::file::RevisionSource;
+use villein_config::entry::http_check::HttpCheck;
 use villein_core::time::Instant;
+use villein_model::io::probe::PROBE_REFUSED;
+use villein_model::io::{ChildId, ChildStatus, UrlProbe, http_response};
+use villein_model::limits::LOADED_ANSWER;
+use villein_model::render::revision::Revision;
+use villein_model::text::escape;
 
 /// A question that is under way.
 #[derive(Debug)]

@@ -6,23 +6,23 @@ use super::file::GeneratedFile;
 use super::group::Group;
 use super::update::{Abstention, Evidence, ReloadFault};
 use super::wanted_services::Supply;
-use crate::config::entry::file::{FileRule, Probing, Source};
-use crate::config::generation::{Entry, Generation};
 use crate::cx::Cx;
-use crate::io::Clock;
-use crate::io::mounts::{MountGap, MountedCopy};
-use crate::model::contact::StaleReason;
-use crate::model::encryption::KeyFault;
-use crate::model::out_of_service::OutOfService;
-use crate::model::problem::Dependency;
-use crate::model::service::Services;
-use crate::render::template::Template;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
+use villein_config::entry::file::{FileRule, Probing, Source};
+use villein_config::generation::{Entry, Generation};
 use villein_core::member::Member;
 use villein_core::store::kv;
 use villein_core::time::Instant;
+use villein_model::contact::StaleReason;
+use villein_model::encryption::KeyFault;
+use villein_model::io::Clock;
+use villein_model::io::mounts::{MountGap, MountedCopy};
+use villein_model::out_of_service::OutOfService;
+use villein_model::problem::Dependency;
+use villein_model::render::template::Template;
+use villein_model::service::Services;
 
 /// State of all generated files.
 #[derive(Clone, Copy, Debug)]
@@ -351,7 +351,7 @@ impl fmt::Display for HoldReason {
                 write!(f, "{reason}, and its stored state may be older or less complete than this file")
             }
             HoldReason::NoValues(error) => {
-                write!(f, "cannot read its keys: {}", crate::model::kv::describe(error))
+                write!(f, "cannot read its keys: {}", villein_model::kv::describe(error))
             }
             HoldReason::Unverified => {
                 f.write_str("it reads an encrypted value that this host cannot decrypt or verify")

@@ -4,8 +4,8 @@
 //! The first failure and the first drain count at once. Later changes wait for a quiet period, because hosts often fail
 //! together. Invariant: each change is followed by a round, after ten times `settle` at the latest.
 
-use crate::limits::{FILE_PAUSES, SETTLE_MAX};
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{FILE_PAUSES, SETTLE_MAX};
 
 /// Longest time between two rounds for which another host waits, whatever `settle` is: a shutdown waits for 15 s at most.
 const AWAITED_PAUSE: Duration = Duration::from_secs(1);

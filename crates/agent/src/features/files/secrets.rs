@@ -4,10 +4,10 @@ use super::loaded::mentions;
 use super::lookups::Lookups;
 use super::report::HoldReason;
 use super::verified::Values;
-use crate::model::encryption::{EncryptedPrefixes, has_header, is_in_scope};
-use crate::model::remedy::argument;
 use std::path::Path;
 use villein_core::store::kv::Scope;
+use villein_model::encryption::{EncryptedPrefixes, has_header, is_in_scope};
+use villein_model::remedy::argument;
 
 /// The scopes whose values a running file gets, or would get if the store answered.
 pub(super) fn readable_scopes(running: &Lookups) -> Vec<Scope> {

@@ -1,14 +1,14 @@
 //! What a file with fewer members than `at_least` lacks. Only maintenance of that can explain its problem.
 
 use super::departed::may_return;
-use crate::config::entry::file::{FileRule, Source};
 use crate::cx::Cx;
-use crate::limits::PROBLEM_NAMES;
-use crate::model::out_of_service::is_in_maintenance;
-use crate::model::problem::Dependency;
-use crate::model::records::of_member;
-use crate::model::service::Health;
+use villein_config::entry::file::{FileRule, Source};
 use villein_core::member::{Member, Status};
+use villein_model::limits::PROBLEM_NAMES;
+use villein_model::out_of_service::is_in_maintenance;
+use villein_model::problem::Dependency;
+use villein_model::records::of_member;
+use villein_model::service::Health;
 use villein_rpc::response;
 
 pub(super) fn lacking(rule: &FileRule, cx: &Cx<'_>) -> Vec<Dependency> {

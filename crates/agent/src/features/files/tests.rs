@@ -2,13 +2,15 @@
 
 use super::report::{FileReport, HoldReason};
 use super::{FileState, Files, Input};
-use crate::config::File;
-use crate::config::raw::RawFile;
-use crate::cx::testing::{TestCx, configured};
-use crate::io::{Action, FileId, Outbox};
-use crate::model::contact::StaleReason;
+use crate::cx::testing::TestCx;
+use crate::io::{Action, Outbox};
+use villein_config::File;
+use villein_config::raw::RawFile;
+use villein_config::testing::configured;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
+use villein_model::contact::StaleReason;
+use villein_model::io::FileId;
 
 fn start(at_least: i64) -> (Files, TestCx) {
     let (path, format) = (Some("/members.json".into()), Some("json".into()));

@@ -5,17 +5,16 @@
 //!
 //! Invariant: a template stops being a suspect only when its program runs it, or its entry is removed.
 
-use super::update::ProcessView;
-use super::update::Trust;
+use super::update::{ProcessView, Trust};
 use crate::cx::Cx;
 use crate::cx::file_stamps::FileKey;
 use crate::cx::state_file::{Outcome, StateFile};
-use crate::io::{FileContents, FileId};
-use crate::limits::REJECTED_TEMPLATES;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use villein_core::wire::native;
+use villein_model::io::{FileContents, FileId};
+use villein_model::limits::REJECTED_TEMPLATES;
 use xxhash_rust::xxh64::xxh64;
 
 /// First bytes of the file. A list of hashes of paths, each with its [`Verdict`], follows in postcard. A second such

@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::file::GeneratedFile;
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
-use crate::io::{FileContents, FileId};
-use crate::limits::LOST_SERVICE_REVIEW;
-use crate::model::service::retirement::Retirement;
-use crate::model::service::{ServiceName, Services, is_name};
-use crate::render::template::Template;
 use serde::{Deserialize, Serialize};
 use villein_core::time::Instant;
 use villein_core::wire::native;
+use villein_model::io::{FileContents, FileId};
+use villein_model::limits::LOST_SERVICE_REVIEW;
+use villein_model::render::template::Template;
+use villein_model::service::retirement::Retirement;
+use villein_model::service::{ServiceName, Services, is_name};
 use villein_template::Names;
 
 /// First bytes of the file. A [`Saved`] follows in postcard.

@@ -11,14 +11,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::entry::handler::{Handler, HandlerSpec};
 use crate::features::handlers::reported::Reported;
 use crate::features::handlers::script::Job;
-use crate::io::{ChildId, Process, raw};
-use crate::model::service::changes::EVENT;
 use serde::{Deserialize, Serialize};
+use villein_config::entry::handler::{Handler, HandlerSpec};
 use villein_core::text::Text;
 use villein_core::wire::native::append;
+use villein_model::io::{ChildId, Process, raw};
+use villein_model::service::changes::EVENT;
 
 /// First bytes of an events file, readable for a person who opens it.
 const MAGIC: &[u8] = b"villein events 1\n";

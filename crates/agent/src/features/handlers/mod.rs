@@ -11,12 +11,12 @@ pub(crate) use self::invoke::Handlers;
 pub(crate) use self::report::{HandlerCounts, Report};
 
 use crate::cx::Cx;
-use crate::io::{ChildId, ChildStatus, Printed};
-use crate::model::contact::Contact;
-use crate::model::service::Instance;
 use villein_core::command::Reply;
 use villein_core::member::Event;
 use villein_core::text::Text;
+use villein_model::contact::Contact;
+use villein_model::io::{ChildId, ChildStatus, Printed};
+use villein_model::service::Instance;
 
 /// Inputs of [`Handlers`].
 #[derive(Clone, Copy)]

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::service::Health;
+use villein_model::service::Health;
 
 /// The names of services by host, address and port, all as in a handler's input.
 #[derive(Debug, Default)]

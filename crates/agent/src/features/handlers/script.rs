@@ -3,16 +3,16 @@
 //! All bytes pass through unchanged, except that tabs and newlines are escaped in the columns of member lines. Tags are
 //! sorted by name, so equal events make equal processes.
 
-use crate::config::entry::handler::{Handler, MEMBER_KINDS};
-use crate::io::Spawn;
-use crate::model::contact::Contact;
-use crate::model::service::changes::EVENT;
-use crate::model::tags::tag_variables;
-use crate::text::escape;
 use std::sync::Arc;
+use villein_config::entry::handler::{Handler, MEMBER_KINDS};
 use villein_core::member::{Event, Member, MemberEventKind, QueryKey, Tags};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::contact::Contact;
+use villein_model::io::Spawn;
+use villein_model::service::changes::EVENT;
+use villein_model::tags::tag_variables;
+use villein_model::text::escape;
 use xxhash_rust::xxh64::xxh64;
 
 /// Variables that depend on the kind of event. Those that an event does not set are removed. Otherwise an agent that
@@ -236,7 +236,7 @@ fn payload_lines(payload: Option<&[u8]>) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::tags::{hidden_tags, tag_variable};
+    use villein_model::tags::{hidden_tags, tag_variable};
 
     fn tags(pairs: &[(&str, &str)]) -> Tags {
         pairs.iter().map(|&(name, value)| (Text::from(name), Text::from(value))).collect()

@@ -1,14 +1,15 @@
 //! The handlers feature alone.
 
 use super::{HandlerCounts, Handlers, Input};
-use crate::config::entry::handler::Handler;
 use crate::cx::effect::Effect;
-use crate::cx::testing::{TestCx, config};
-use crate::io::{ChildId, ChildStatus, Printed, Spawn};
-use crate::limits::HANDLER_FAULT_MEMORY;
+use crate::cx::testing::TestCx;
+use villein_config::entry::handler::Handler;
+use villein_config::testing::config;
 use villein_core::command::Command;
 use villein_core::member::{Event, QueryKey};
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{ChildId, ChildStatus, Printed, Spawn};
+use villein_model::limits::HANDLER_FAULT_MEMORY;
 
 struct Bench {
     test: TestCx,

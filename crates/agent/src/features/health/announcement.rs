@@ -6,15 +6,15 @@ use super::Health;
 use super::report::Excess;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ListPart};
-use crate::model::marker::Marker;
-use crate::model::out_of_service;
-use crate::model::service::check_state::Status;
-use crate::model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
-use crate::model::service::{SERVICES, Service};
-use crate::model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
 use villein_core::catalog::{Instance, List, Size};
 use villein_core::member::Tags;
 use villein_core::note::Level;
+use villein_model::marker::Marker;
+use villein_model::out_of_service;
+use villein_model::service::check_state::Status;
+use villein_model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
+use villein_model::service::{SERVICES, Service};
+use villein_model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
 
 impl Health {
     /// Publishes the instances that the tag cannot carry, and logs those for which there is no room anywhere.

@@ -13,8 +13,8 @@ use super::drains::Drains;
 use super::saved::{Author, SavedHealth};
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
-use crate::io::{FileContents, FileId};
 use villein_core::snapshot::Owner;
+use villein_model::io::{FileContents, FileId};
 
 const HEADER: &str = "villein drains 1\n";
 

@@ -8,23 +8,23 @@ use super::listeners::Listeners;
 use super::probe::{Run, is_http_path};
 use super::retries::Retries;
 use super::spread::{Contention, Slot};
-use crate::config::entry::check::{CheckRule, CheckTarget, Method};
-use crate::config::entry::service::ReportedState;
 use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
 use crate::cx::ids::ChildOwner;
-use crate::io::tls::Validity;
-use crate::io::{ChildId, ChildStatus, Clock, http_response};
-use crate::limits::{
-    CHECK_AWAITED, CHECK_FLAPPING, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE, UNVERIFIED_CHECK,
-};
-use crate::model::mysql;
-use crate::model::service::check_state::{CheckState, Schedule, Status};
-use crate::model::service::consul_check::Heartbeat;
-use crate::model::service::endpoint::Endpoint;
-use crate::text::escape;
+use villein_config::entry::check::{CheckRule, CheckTarget, Method};
+use villein_config::entry::service::ReportedState;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::tls::Validity;
+use villein_model::io::{ChildId, ChildStatus, Clock, http_response};
+use villein_model::limits::{
+    CHECK_AWAITED, CHECK_FLAPPING, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE, UNVERIFIED_CHECK,
+};
+use villein_model::mysql;
+use villein_model::service::check_state::{CheckState, Schedule, Status};
+use villein_model::service::consul_check::Heartbeat;
+use villein_model::service::endpoint::Endpoint;
+use villein_model::text::escape;
 
 #[derive(Debug)]
 pub(super) struct Check {

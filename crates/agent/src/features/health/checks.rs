@@ -3,10 +3,10 @@
 //! After a boot, and after the end of a drain, a host is out of service until each check has passed.
 
 use super::check::Check;
-use crate::config::entry::check::{CheckRule, CheckTarget, Method};
-use crate::config::entry::registration::REGISTERED_CHECK;
 use crate::cx::Cx;
 use crate::cx::child::Command;
+use villein_config::entry::check::{CheckRule, CheckTarget, Method};
+use villein_config::entry::registration::REGISTERED_CHECK;
 use villein_core::time::Instant;
 
 /// All checks of the host.

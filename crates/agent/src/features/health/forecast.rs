@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use super::Report;
 use super::announcement::fit_list;
 use super::check::Check;
-use crate::config::Dynamic;
-use crate::config::entry::service::{ServiceRule, for_tag};
 use crate::cx::Cx;
-use crate::model::out_of_service::{self, Reason};
-use crate::model::service::endpoint::Endpoint;
-use crate::model::service::{Service, State};
-use crate::model::{marker, tags};
+use villein_config::Dynamic;
+use villein_config::entry::service::{ServiceRule, for_tag};
 use villein_core::catalog::List;
 use villein_core::member::Tags;
+use villein_model::out_of_service::{self, Reason};
+use villein_model::service::endpoint::Endpoint;
+use villein_model::service::{Service, State};
+use villein_model::{marker, tags};
 
 /// Whether the checks that were tried have passed. All others are taken to stay as they are.
 #[derive(Debug, Default)]

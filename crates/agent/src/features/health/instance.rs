@@ -4,15 +4,15 @@
 
 use super::check::{Check, CheckOutcome};
 use super::saved::{SavedResult, SavedService};
-use crate::config::entry::service::{ServiceRule, Source};
 use crate::cx::Cx;
 use crate::cx::child::Command;
-use crate::limits::INSTANCE_FAILURE;
-use crate::model::service::State;
-use crate::model::service::check_state::Status;
-use crate::model::service::endpoint::{Endpoint, WARNING_TAG, label};
 use std::net::IpAddr;
+use villein_config::entry::service::{ServiceRule, Source};
 use villein_core::time::Instant;
+use villein_model::limits::INSTANCE_FAILURE;
+use villein_model::service::State;
+use villein_model::service::check_state::Status;
+use villein_model::service::endpoint::{Endpoint, WARNING_TAG, label};
 
 #[derive(Debug)]
 pub(super) struct LocalService {

@@ -3,13 +3,13 @@
 //! The default check needs them, and `status` compares them with the address that clients are given, whatever the check is.
 //! Invariant: all checks that start at the same time share one query.
 
-use crate::config::entry::check::listeners;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
-use crate::io::{ChildId, ChildStatus};
-use crate::limits::LISTENERS_PAUSE;
 use std::net::IpAddr;
+use villein_config::entry::check::listeners;
 use villein_core::time::Instant;
+use villein_model::io::{ChildId, ChildStatus};
+use villein_model::limits::LISTENERS_PAUSE;
 
 #[derive(Debug, Default)]
 pub(super) struct Listeners {

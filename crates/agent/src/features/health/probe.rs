@@ -1,23 +1,22 @@
 //! One run of a health check: a command or a probe, with its timeout.
 
 use super::listeners::Listeners;
-use crate::config::entry::check::{
-    CheckRule, Method, NOT_EXECUTABLE_STATUS, NOT_FOUND_STATUS, ProbeOptions, Url, http_path_hint,
-    resembles_http_path,
-};
-use crate::config::entry::http_check::{HttpCheck, authority};
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::ids::ChildOwner;
-use crate::io::http_response;
-use crate::io::tls::Validity;
-use crate::io::{ChildId, ChildStatus, GrpcCall, Probe, UrlProbe};
-use crate::limits::CHECK_REDIRECTS;
-use crate::model::mysql;
-use crate::text::escape;
 use std::net::{IpAddr, SocketAddr};
+use villein_config::entry::check::{
+    CheckRule, Method, NOT_EXECUTABLE_STATUS, NOT_FOUND_STATUS, ProbeOptions, Url, http_path_hint,
+    resembles_http_path,
+};
+use villein_config::entry::http_check::{HttpCheck, authority};
 use villein_core::gotext;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::tls::Validity;
+use villein_model::io::{ChildId, ChildStatus, GrpcCall, Probe, UrlProbe, http_response};
+use villein_model::limits::CHECK_REDIRECTS;
+use villein_model::mysql;
+use villein_model::text::escape;
 
 /// A run in progress.
 #[derive(Debug)]

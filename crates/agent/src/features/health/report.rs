@@ -3,22 +3,22 @@
 use super::Health;
 use super::check::{Check, CheckResult};
 use super::services::has_own_socket;
-use crate::config::entry::check::{CheckRule, CheckTarget};
-use crate::config::entry::service::Source;
-use crate::io::Clock;
-use crate::io::tls::Validity;
-use crate::limits::CLOCK_STEP;
-use crate::model::drain::{Drain, DrainReason};
-use crate::model::marker;
-use crate::model::out_of_service::Reason;
-use crate::model::problem::listed;
-use crate::model::service::State;
-use crate::model::service::check_state::CheckState;
-use crate::model::service::endpoint::Endpoint;
 use std::fmt;
 use std::net::IpAddr;
+use villein_config::entry::check::{CheckRule, CheckTarget};
+use villein_config::entry::service::Source;
 use villein_core::catalog::List;
 use villein_core::time::Instant;
+use villein_model::drain::{Drain, DrainReason};
+use villein_model::io::Clock;
+use villein_model::io::tls::Validity;
+use villein_model::limits::CLOCK_STEP;
+use villein_model::marker;
+use villein_model::out_of_service::Reason;
+use villein_model::problem::listed;
+use villein_model::service::State;
+use villein_model::service::check_state::CheckState;
+use villein_model::service::endpoint::Endpoint;
 
 /// State of this host, its checks and its services.
 #[derive(Clone, Copy, Debug)]

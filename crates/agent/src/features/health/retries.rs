@@ -3,8 +3,8 @@
 //!
 //! Invariant: extra runs lie between the regular ones, and end with the first success.
 
-use crate::limits::CHECK_FIRST_RETRY;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::CHECK_FIRST_RETRY;
 
 #[derive(Debug)]
 pub(super) struct Retries {

@@ -17,12 +17,12 @@
 //! It is stored data, so the words and their order are fixed. Unknown parts are ignored.
 
 use super::timer::{Now, Timer};
-use crate::model::drain::{Drain, DrainKind, DrainReason};
-use crate::model::service::endpoint::is_id;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::collections::BTreeSet;
 use std::fmt;
 use villein_core::time::Duration;
+use villein_model::drain::{Drain, DrainKind, DrainReason};
+use villein_model::service::endpoint::is_id;
 
 /// A text that is not empty, and says nothing to any release.
 pub(super) const NOT_DRAINED: &str = "not drained";

@@ -11,17 +11,17 @@ use super::forecast::first_state;
 use super::instance::{LocalService, run_of};
 use super::saved::{SavedDrain, SavedHealth, SavedService};
 use super::timer::Now;
-use crate::config::entry::service::{ServiceRule, Source, for_tag};
 use crate::cx::Cx;
 use crate::cx::child::Command;
-use crate::model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK};
-use crate::model::problem::listed;
-use crate::model::service::State;
-use crate::model::service::check_state::{CheckState, Status};
-use crate::model::service::endpoint::Endpoint;
+use villein_config::entry::service::{ServiceRule, Source, for_tag};
 use villein_core::gotext::quote;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK};
+use villein_model::problem::listed;
+use villein_model::service::State;
+use villein_model::service::check_state::{CheckState, Status};
+use villein_model::service::endpoint::Endpoint;
 
 /// All instances of this host.
 #[derive(Debug, Default)]

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 
 use super::check::Check;
-use crate::limits::{
+use villein_core::time::{Duration, Instant};
+use villein_model::limits::{
     CHECK_CONTENDED, CHECK_FIRST_BURST, CHECK_FIRST_GAP, CHECK_FIRST_RUNS, CHECK_OVERLAP_SHARE,
     CHECK_PHASE_STEP,
 };
-use villein_core::time::{Duration, Instant};
 
 /// The place of a check among those of its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,21 +1,23 @@
 //! The health feature alone.
 
 use super::{Blocker, CheckOutcome, Health, Input};
-use crate::config::entry::registration;
-use crate::config::entry::service::{ReportedState, Source};
-use crate::config::raw::RawCheck;
-use crate::config::{File, Settings};
 use crate::cx::effect::Effect;
 use crate::cx::request::Response;
-use crate::cx::testing::{CLIENT, TestCx, config, configured};
-use crate::io::{Action, ChildStatus, Outbox};
-use crate::model::drain::{Drain, INSTANCE_MARK};
-use crate::model::out_of_service::Reason;
-use crate::model::service::State;
-use crate::model::tags::UNAVAILABLE_TAG;
+use crate::cx::testing::{CLIENT, TestCx};
+use crate::io::{Action, Outbox};
 use std::collections::VecDeque;
+use villein_config::entry::registration;
+use villein_config::entry::service::{ReportedState, Source};
+use villein_config::raw::RawCheck;
+use villein_config::testing::{config, configured};
+use villein_config::{File, Settings};
 use villein_core::snapshot::Restored;
 use villein_core::time::{Duration, Instant};
+use villein_model::drain::{Drain, INSTANCE_MARK};
+use villein_model::io::ChildStatus;
+use villein_model::out_of_service::Reason;
+use villein_model::service::State;
+use villein_model::tags::UNAVAILABLE_TAG;
 use villein_rpc::instances::Register;
 
 const EVERY: Duration = Duration::from_secs(10);
@@ -349,7 +351,7 @@ fn missing_bare_path_shows_the_http_form_but_not_the_path() {
 #[test]
 fn kinds_of_drains_of_0_8_are_read_and_written_unchanged() {
     use super::saved::SavedHealth;
-    use crate::model::drain::DrainKind;
+    use villein_model::drain::DrainKind;
 
     let text = "drained; since 17; loopback; service @b drained; service @b reason d2h5; service @b alone";
     let saved = SavedHealth::parse(text);

@@ -4,10 +4,10 @@
 //! a time of day, because nothing else carries over to the next boot.
 
 use crate::cx::Cx;
-use crate::limits::{CLOCK_STEP, LAST_DATE};
-use crate::model::drain::fingerprint;
 use std::fmt;
 use villein_core::time::Duration;
+use villein_model::drain::fingerprint;
+use villein_model::limits::{CLOCK_STEP, LAST_DATE};
 
 /// A reading of the clocks.
 #[derive(Clone, Copy, Debug)]

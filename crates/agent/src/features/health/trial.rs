@@ -2,13 +2,13 @@
 
 use super::listeners::Listeners;
 use super::probe::Run;
-use crate::config::entry::check::{CheckRule, Method};
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::ids::ChildOwner;
-use crate::io::tls::Validity;
-use crate::io::{ChildId, ChildStatus, Spawn};
+use villein_config::entry::check::{CheckRule, Method};
 use villein_core::time::Instant;
+use villein_model::io::tls::Validity;
+use villein_model::io::{ChildId, ChildStatus, Spawn};
 
 #[derive(Debug)]
 pub(crate) struct Trial {

@@ -5,15 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::config::entry::service::{ServiceRule, Source};
 use crate::cx::Cx;
 use crate::cx::request::RegisterError;
-use crate::model::marker;
-use crate::model::service::ServiceName;
-use crate::model::service::endpoint::{Endpoint, cluster_limit, host_limit};
-use crate::text::escape;
+use villein_config::entry::service::{ServiceRule, Source};
 use villein_core::catalog::{Lists, Size};
 use villein_core::note::Level;
+use villein_model::marker;
+use villein_model::service::ServiceName;
+use villein_model::service::endpoint::{Endpoint, cluster_limit, host_limit};
+use villein_model::text::escape;
 
 /// An instance, or why its description is invalid.
 pub(super) type Candidate = Result<ServiceRule, Rejection>;

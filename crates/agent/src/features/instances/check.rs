@@ -1,13 +1,13 @@
 //! One check from the Consul API and its timers: its TTL, and the time for which it may stay critical.
 
 use super::countdown::Countdown;
-use crate::config::entry::check::{CheckRule, Method};
-use crate::config::entry::registration;
 use crate::cx::Cx;
-use crate::model::service::consul_check::{ConsulCheck, Heartbeat};
-use crate::model::service::endpoint::Endpoint;
+use villein_config::entry::check::{CheckRule, Method};
+use villein_config::entry::registration;
 use villein_core::gotext::duration;
 use villein_core::time::Duration;
+use villein_model::service::consul_check::{ConsulCheck, Heartbeat};
+use villein_model::service::endpoint::Endpoint;
 
 #[derive(Clone, Debug)]
 pub(super) struct TimedCheck {

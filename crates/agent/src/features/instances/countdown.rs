@@ -2,8 +2,8 @@
 //!
 //! Invariant: a grace is never added to the stored limit, so several restarts give no more of it than one.
 
-use crate::limits::TTL_STALL_GRACE;
 use villein_core::time::Duration;
+use villein_model::limits::TTL_STALL_GRACE;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Countdown {

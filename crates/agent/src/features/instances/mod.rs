@@ -26,21 +26,21 @@ use self::docker::Docker;
 use self::registration::Registration;
 use self::retired::Retired;
 use self::saved::{Deadlines, Saved};
-use crate::config::entry::service::ServiceRule;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{AsSent, InstanceChange, RegisterError, RequestId, Response};
 use crate::cx::state_file::{Outcome, StateFile, Version};
-use crate::io::{FileContents, FileId};
-use crate::limits::{
-    DOCKER_START, INSTANCES_UNREAD, TTL_RESTART_GRACE, TTL_STALL, TTL_STORE_PAUSE, TTL_TICK,
-};
-use crate::model::service::check_state::{CheckState, Status};
-use crate::model::service::endpoint::is_id;
-use crate::model::service::retirement::Retirement;
-use crate::model::service::twin::Twin;
+use villein_config::entry::service::ServiceRule;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{FileContents, FileId};
+use villein_model::limits::{
+    DOCKER_START, INSTANCES_UNREAD, TTL_RESTART_GRACE, TTL_STALL, TTL_STORE_PAUSE, TTL_TICK,
+};
+use villein_model::service::check_state::{CheckState, Status};
+use villein_model::service::endpoint::is_id;
+use villein_model::service::retirement::Retirement;
+use villein_model::service::twin::Twin;
 
 /// The instances feature.
 #[derive(Debug, Default)]
@@ -319,7 +319,7 @@ impl Instances {
         self.announce_host_checks(cx);
         if !dropped.is_empty() {
             let text = format!("the reboot has dropped these registrations: {}", dropped.join(", "));
-            cx.log(Level::Warn, "agent", &crate::text::escape::line(text.as_bytes()));
+            cx.log(Level::Warn, "agent", &villein_model::text::escape::line(text.as_bytes()));
         }
         (self.dropped, self.dropped_at) = (dropped, cx.clock.now);
         self.docker.configure(cx);

@@ -2,17 +2,17 @@
 
 use super::check::{Origin, TimedCheck};
 use super::countdown::Countdown;
-use crate::config::entry::check::Method;
-use crate::config::entry::registration;
-use crate::config::entry::service::{ServiceRule, Source};
 use crate::cx::Cx;
 use crate::cx::request::AsSent;
-use crate::model::service::consul_check::{CHECK_ID_TAG, ConsulCheck, ESCAPED_TAG, ID_TAG, PRIVATE_TAG};
-use crate::model::service::endpoint::Endpoint;
-use crate::model::service::twin::Twin;
 use std::net::IpAddr;
+use villein_config::entry::check::Method;
+use villein_config::entry::registration;
+use villein_config::entry::service::{ServiceRule, Source};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::service::consul_check::{CHECK_ID_TAG, ConsulCheck, ESCAPED_TAG, ID_TAG, PRIVATE_TAG};
+use villein_model::service::endpoint::Endpoint;
+use villein_model::service::twin::Twin;
 use villein_rpc::instances::Register;
 
 #[derive(Clone, Debug)]

@@ -2,12 +2,12 @@
 //! TTL check in its `terms`.
 
 use super::registration::default_check_id;
-use crate::limits::{INSTANCE_CHECK_EVERY, INSTANCE_CHECK_TIMEOUT};
-use crate::model::service::consul_check::{CHECK_ID_TAG, ConsulCheck, Heartbeat, Kind, ProbeSpec};
 use serde::Deserialize;
 use villein_core::gotext::parse_duration;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::limits::{INSTANCE_CHECK_EVERY, INSTANCE_CHECK_TIMEOUT};
+use villein_model::service::consul_check::{CHECK_ID_TAG, ConsulCheck, Heartbeat, Kind, ProbeSpec};
 use villein_rpc::instances::Register;
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]

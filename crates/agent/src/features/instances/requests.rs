@@ -5,20 +5,20 @@
 use super::Instances;
 use super::check::{Origin, TimedCheck};
 use super::registration::Registration;
-use crate::config::entry::service::Source;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{CheckAccess, CheckChange, HostChecks, InstanceChange, KeptChecks, RegisterError};
 use crate::cx::state_file::StateFile;
-use crate::limits::CHECKS_PER_INSTANCE;
-use crate::model::drain::Removal;
-use crate::model::service::consul_check::{ConsulCheck, Heartbeat};
-use crate::model::service::endpoint::service_of;
-use crate::model::service::retirement::Retirement;
-use crate::model::service::{Health, ServiceName, is_name};
+use villein_config::entry::service::Source;
 use villein_core::gotext::quote;
 use villein_core::note::Level;
 use villein_core::text::Text;
+use villein_model::drain::Removal;
+use villein_model::limits::CHECKS_PER_INSTANCE;
+use villein_model::service::consul_check::{ConsulCheck, Heartbeat};
+use villein_model::service::endpoint::service_of;
+use villein_model::service::retirement::Retirement;
+use villein_model::service::{Health, ServiceName, is_name};
 use villein_rpc::instances::Register;
 
 type Refusal = (RegisterError, String);

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ListPart};
-use crate::limits::{CATALOG_SEARCH, RETIRED};
-use crate::model::marker::Marker;
-use crate::model::service::retirement::Retirement;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{CATALOG_SEARCH, RETIRED};
+use villein_model::marker::Marker;
+use villein_model::service::retirement::Retirement;
 
 /// By the name in lower case, each with the uptime at which it began.
 pub(super) type Declarations = BTreeMap<String, (Retirement, Duration)>;
@@ -28,7 +28,7 @@ pub(super) fn next_search(cx: &Cx<'_>) -> Instant {
 impl Retired {
     pub(super) fn restore(&mut self, mut stored: Declarations, cx: &mut Cx<'_>) {
         stored.retain(|name, (_, since)| {
-            crate::model::service::is_name(name.as_bytes()) && *since <= cx.uptime()
+            villein_model::service::is_name(name.as_bytes()) && *since <= cx.uptime()
         });
         self.all = stored;
         if !self.all.is_empty() {

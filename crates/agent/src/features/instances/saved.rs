@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::docker::{SavedContainer, SavedImages};
 use super::release_0_4::{self, Terms};
 use super::retired::Declarations;
-use crate::config::entry::registration_json::{from_json, to_json};
 use crate::cx::request::AsSent;
-use crate::model::service::consul_check::ConsulCheck;
-use crate::model::service::endpoint::label;
-use crate::model::service::twin::Twin;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use villein_config::entry::registration_json::{from_json, to_json};
 use villein_core::time::Duration;
+use villein_model::service::consul_check::ConsulCheck;
+use villein_model::service::endpoint::label;
+use villein_model::service::twin::Twin;
 use villein_rpc::instances::Register;
 
 const FORMAT: u32 = 1;

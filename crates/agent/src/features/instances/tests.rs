@@ -1,17 +1,18 @@
 //! Registrations, and the state file.
 
 use super::*;
-use crate::config::Settings;
-use crate::config::entry::check::Method;
-use crate::config::entry::service::ServiceRule;
 use crate::cx::request::{AsSent, CheckAccess, CheckChange, HostChecks, KeptChecks};
 use crate::cx::state_file::StateFiles;
 use crate::cx::testing::{CLIENT, TestCx};
-use crate::io::{Action, FileOp};
-use crate::model::service::check_state::{CheckState, Status};
-use crate::model::service::consul_check::{ConsulCheck, Heartbeat, Kind};
+use crate::io::Action;
+use villein_config::Settings;
+use villein_config::entry::check::Method;
+use villein_config::entry::service::ServiceRule;
 use villein_core::catalog::{List, Lists};
 use villein_core::time::Duration;
+use villein_model::io::FileOp;
+use villein_model::service::check_state::{CheckState, Status};
+use villein_model::service::consul_check::{ConsulCheck, Heartbeat, Kind};
 use villein_rpc::instances::Register;
 
 /// The feature with a disk.
@@ -316,8 +317,7 @@ fn the_limits_of_a_host_leave_room_for_its_configuration() {
 fn a_full_cluster_refuses_only_new_instances() {
     let mut host = Host::start("{}", "1", None);
     assert_eq!(host.register("a", 1, |_| {}), Ok(()));
-    let listed =
-        |id: usize| crate::model::service::endpoint::tests::endpoint(&format!("+db:{id}:1")).listed();
+    let listed = |id: usize| villein_model::service::testing::endpoint(&format!("+db:{id}:1")).listed();
     let list = List::new((0..250).map(listed).collect()).expect("it fits");
     host.test.lists =
         (0..Lists::LIMIT.instances / 250).map(|at| (at.to_string().into(), list.clone())).collect();
@@ -480,7 +480,7 @@ fn deadlines_of_0_7_decode_and_are_stored_unchanged() {
 /// Never change this text: the state files of release 0.8.0 have it.
 #[test]
 fn twins_and_loopback_checks_of_0_8_decode_and_are_stored_unchanged() {
-    use crate::model::service::twin::Twin;
+    use villein_model::service::twin::Twin;
 
     let check = ConsulCheck::new("disk".to_owned(), Kind::Ttl(Duration::new(1, 2)));
     let saved = || Saved {

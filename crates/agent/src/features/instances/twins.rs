@@ -1,4 +1,4 @@
-//! Which registrations at one address and port stay side by side as [twins](crate::model::service::twin), and which are replaced.
+//! Which registrations at one address and port stay side by side as [twins](villein_model::service::twin), and which are replaced.
 //!
 //! Invariants: the registrations of one instance have the same service, address and port. No instance has the ID of a
 //! registration outside it, so an ID has one meaning. None is replaced without a record for `doctor`, unless both have come from
@@ -11,12 +11,12 @@ use super::admission::{has_room, own_size, place};
 use super::registration::Registration;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use crate::limits::REPLACED;
-use crate::model::service::check_state::CheckState;
-use crate::model::service::endpoint::native_id;
-use crate::model::service::twin::Twin;
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_model::limits::REPLACED;
+use villein_model::service::check_state::CheckState;
+use villein_model::service::endpoint::native_id;
+use villein_model::service::twin::Twin;
 
 /// A registration that another one has removed.
 #[derive(Clone, Debug)]

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::limits::{ACCOUNT_REQUEST_BYTES, ACCOUNT_REQUESTS, ACCOUNT_WATCHES};
-use crate::model::account::{Account, Ledger};
 use villein_core::store::kv::{Limit, Request, Scope};
+use villein_model::account::{Account, Ledger};
+use villein_model::limits::{ACCOUNT_REQUEST_BYTES, ACCOUNT_REQUESTS, ACCOUNT_WATCHES};
 
 #[derive(Debug, Default)]
 pub(super) struct Allowances {

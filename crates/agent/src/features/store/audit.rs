@@ -2,12 +2,12 @@
 
 use crate::cx::Cx;
 use crate::cx::log::KEY_CHANGES;
-use crate::limits::PROBLEM_NAMES;
-use crate::model::account::Account;
-use crate::text::escape;
 use villein_core::note::Level;
 use villein_core::store::kv::{Change, Error, Outcome, Request, Verb};
 use villein_core::text::Text;
+use villein_model::account::Account;
+use villein_model::limits::PROBLEM_NAMES;
+use villein_model::text::escape;
 
 /// What is logged once a transaction has its outcome.
 #[derive(Debug)]

@@ -7,15 +7,15 @@ use super::requests::{Waiter, check_init};
 use super::{Store, describe, hosts};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, JoinPurpose};
-use crate::limits::{BOOTSTRAP_PATIENCE, BOOTSTRAP_PAUSE};
-use crate::text::escape;
-use crate::text::time::span;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_core::note::Level;
 use villein_core::store::{Command, Host};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{BOOTSTRAP_PATIENCE, BOOTSTRAP_PAUSE};
+use villein_model::text::escape;
+use villein_model::text::time::span;
 
 /// Exists until this host knows of a store.
 #[derive(Debug)]

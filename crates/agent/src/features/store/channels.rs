@@ -7,11 +7,6 @@
 use super::mailbox::{Letter, Mailbox};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
-use crate::limits::{
-    STORE_ACK, STORE_CALL_IDLE, STORE_CALL_STALLED, STORE_CALL_TURN, STORE_CALLS, STORE_QUEUE,
-    STORE_SLOW_CALLS, STORE_WINDOW,
-};
-use crate::model::peer::PeerMessage;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -21,6 +16,11 @@ use villein_core::member::CallNews;
 use villein_core::store::Envelope;
 use villein_core::store::kv::PageId;
 use villein_core::time::Instant;
+use villein_model::limits::{
+    STORE_ACK, STORE_CALL_IDLE, STORE_CALL_STALLED, STORE_CALL_TURN, STORE_CALLS, STORE_QUEUE,
+    STORE_SLOW_CALLS, STORE_WINDOW,
+};
+use villein_model::peer::PeerMessage;
 
 #[derive(Debug, Default)]
 pub(super) struct Channels {
@@ -296,8 +296,9 @@ impl Channel {
 mod tests {
     use super::*;
     use crate::cx::effect::Effect;
-    use crate::cx::testing::{TestCx, config};
+    use crate::cx::testing::TestCx;
     use crate::features::store::mailbox::tests::answer;
+    use villein_config::testing::config;
 
     const HEALTHY: u16 = 1000;
 

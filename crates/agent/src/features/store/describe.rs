@@ -1,17 +1,17 @@
 //! The voters as clients see them, and the link's refusals and notes as sentences.
 
 use crate::cx::Cx;
-use crate::model::presence::Presence;
-use crate::model::problem::listed;
-use crate::model::voters::zone;
-use crate::text::escape;
-use crate::text::time::span;
 use villein_core::store::kv::Usage;
 use villein_core::store::{
     Link, Note, Observation, Outcome, Phase, Progress, Refusal, Role, Seat, Step, VoterList,
 };
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::presence::Presence;
+use villein_model::problem::listed;
+use villein_model::text::escape;
+use villein_model::text::time::span;
+use villein_model::voters::zone;
 use villein_rpc::voters::{VoterInfo, Voters};
 
 pub(super) fn names(names: &[Text]) -> String {

@@ -6,8 +6,8 @@
 use super::Store;
 use super::requests::Waiter;
 use crate::cx::Cx;
-use crate::limits::{STORE_REQUESTS, STORE_UNSEAT_PAUSE};
 use villein_core::store::{Command, Request, VoterList};
+use villein_model::limits::{STORE_REQUESTS, STORE_UNSEAT_PAUSE};
 
 impl Store {
     pub(super) fn unseat_expelled(&mut self, cx: &mut Cx<'_>) {

@@ -3,10 +3,10 @@
 //!
 //! Invariant: no message overtakes another. A late ping would end a watch that it does not list yet.
 
-use crate::limits::STORE_PING_DELAY;
 use villein_core::store::kv::Ask;
 use villein_core::store::{ToReplica, frame};
 use villein_core::time::Instant;
+use villein_model::limits::STORE_PING_DELAY;
 
 #[derive(Debug, Default)]
 pub(super) struct Feed {

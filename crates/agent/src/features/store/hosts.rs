@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Store;
 use crate::cx::Cx;
-use crate::limits::STORE_HOSTS_PAUSE;
-use crate::model::out_of_service::is_in_maintenance;
-use crate::model::presence::Presence;
-use crate::model::voters::zone;
 use villein_core::member::{Member, Status};
 use villein_core::store::{self, Host, HostChange, Link};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::limits::STORE_HOSTS_PAUSE;
+use villein_model::out_of_service::is_in_maintenance;
+use villein_model::presence::Presence;
+use villein_model::voters::zone;
 
 /// The members as the leading replica has them.
 #[derive(Debug)]

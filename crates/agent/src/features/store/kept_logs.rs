@@ -3,10 +3,10 @@
 //! The agent looks for them itself, because a former voter runs no replica. A host without any has no timer.
 
 use crate::cx::Cx;
-use crate::limits::STORE_KEPT_LOGS_RECHECK;
-use crate::text::escape;
 use villein_core::store::{Link, ReplicaId};
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::STORE_KEPT_LOGS_RECHECK;
+use villein_model::text::escape;
 
 /// Time for a replica to rename its log.
 const RENAME: Duration = Duration::from_secs(1);

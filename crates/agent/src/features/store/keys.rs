@@ -9,13 +9,13 @@ use super::{Store, audit};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{KvAnswer, KvAsk, KvClient, RequestId};
-use crate::io::Conn;
-use crate::model::encryption::{Decrypted, Expected, KeyFault};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::store::Input;
 use villein_core::store::kv::{Block, Change, Error, Found, Limit, Outcome, Query, Read, Request, Usage};
 use villein_core::time::{Instant, earliest};
+use villein_model::encryption::{Decrypted, Expected, KeyFault};
+use villein_model::io::Conn;
 
 #[derive(Debug, Default)]
 pub(super) struct Clients {

@@ -3,11 +3,11 @@
 //! Invariants: it holds no second copy of a page, and hands out no answer for which its agent has stopped asking. So an overload
 //! ends with its cause.
 
-use crate::limits::STORE_ANSWER_WANTED;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use villein_core::store::kv::PageId;
 use villein_core::time::Instant;
+use villein_model::limits::STORE_ANSWER_WANTED;
 
 #[derive(Debug)]
 pub(super) struct Letter {

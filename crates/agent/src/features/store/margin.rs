@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 
 use super::requests::Waiter;
 use super::{Report, Store, describe, hosts};
-use crate::config::Settings;
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::cx::state_file::StateFile;
-use crate::limits::STORE_REQUESTS;
-use crate::model::elections;
-use crate::model::voters::stays;
+use villein_config::Settings;
 use villein_core::store::{Command, Host, Intent, Link, Margin, Outcome, ProgressDetails, Request};
 use villein_core::text::Text;
+use villein_model::elections;
+use villein_model::limits::STORE_REQUESTS;
+use villein_model::voters::stays;
 use villein_rpc::Reply;
 use villein_rpc::voters::{self, MarginFor, intent};
 

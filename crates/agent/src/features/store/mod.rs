@@ -43,12 +43,6 @@ use crate::cx::effect::Effect;
 use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::ids::FileOwner;
 use crate::cx::request::{KvAsk, KvClient, RequestId};
-use crate::io::{Conn, Contents, FileContents, FileId, FileOp};
-use crate::limits::{STORE_SEARCH, STORE_SEARCHES_MIN};
-use crate::model::encryption::Fault as ValueFault;
-use crate::model::shutdown::{Departure, Ending};
-use crate::model::voters::Voters;
-use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::command::Reply;
@@ -62,6 +56,12 @@ use villein_core::store::{
 };
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
+use villein_model::encryption::Fault as ValueFault;
+use villein_model::io::{Conn, Contents, FileContents, FileId, FileOp};
+use villein_model::limits::{STORE_SEARCH, STORE_SEARCHES_MIN};
+use villein_model::shutdown::{Departure, Ending};
+use villein_model::text::escape;
+use villein_model::voters::Voters;
 use villein_rpc::voters::{ChangeVoters, MarginFor};
 
 /// Inputs of [`Store`].

@@ -1,9 +1,9 @@
 //! Whether this host can use the store, going by what it hears from the voters, and by the outcomes of its clients' requests.
 
-use crate::limits::{STORE_FAILURE_MEMORY, STORE_UNHEARD, STORE_UNKNOWN};
 use villein_core::store::Link;
 use villein_core::store::kv::{Error, Outcome};
 use villein_core::time::Instant;
+use villein_model::limits::{STORE_FAILURE_MEMORY, STORE_UNHEARD, STORE_UNKNOWN};
 
 #[derive(Debug, Default)]
 pub(super) struct Reach {

@@ -1,9 +1,9 @@
 //! What `voters recover` tells an operator about the copies of the store, before anything changes.
 
-use crate::model::remedy;
-use crate::model::voters::describe_unowned;
-use crate::text::escape;
 use villein_core::store::{Conflict, LogCopy, LogId, Position, Recovery};
+use villein_model::remedy;
+use villein_model::text::escape;
+use villein_model::voters::describe_unowned;
 use villein_rpc::voters::VotersChanged;
 
 pub(super) fn plan(recovery: &Recovery, unix_seconds: i64) -> VotersChanged {

@@ -9,13 +9,13 @@ use super::{Store, accepts_plaintext, describe, hosts, recovery};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{RequestId, Response};
-use crate::limits::STORE_REQUESTS;
-use crate::model::presence::Presence;
-use crate::text::escape;
 use villein_core::member::{Member, PeerKind};
 use villein_core::note::Level;
 use villein_core::store::{self, Command, Link, Outcome, Refusal, Request};
 use villein_core::text::Text;
+use villein_model::limits::STORE_REQUESTS;
+use villein_model::presence::Presence;
+use villein_model::text::escape;
 use villein_rpc::Reply;
 use villein_rpc::voters::{ChangeVoters, VotersChanged};
 

@@ -3,12 +3,12 @@
 //! The replicas know nothing of that, so every release applies an entry alike. Invariant: a write that adds nothing is never
 //! refused for lack of room.
 
-use crate::limits::{TOKEN_CAPACITY, TOKEN_WINDOW};
-use crate::model::account::Account;
-use crate::model::kv::stores_value;
 use std::collections::{BTreeMap, VecDeque};
 use villein_core::store::kv::{Change, Entry, Found, Op, Query, Read, Request, Usage, Verb, limits};
 use villein_core::time::Instant;
+use villein_model::account::Account;
+use villein_model::kv::stores_value;
+use villein_model::limits::{TOKEN_CAPACITY, TOKEN_WINDOW};
 
 /// The writes of each token that may add to the store.
 #[derive(Debug, Default)]

@@ -7,8 +7,6 @@ use super::mailbox::{Letter, Mailbox};
 use crate::cx::Cx;
 use crate::cx::broadcast::Broadcast;
 use crate::cx::effect::ReplyTo;
-use crate::limits::{LEASE_WAYS, STORE_PARTS_PACE, STORE_QUEUE};
-use crate::model::presence::Presence;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
@@ -18,6 +16,8 @@ use villein_core::store::kv::limits::DATAGRAM;
 use villein_core::store::kv::{Asks, PageId};
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
+use villein_model::limits::{LEASE_WAYS, STORE_PARTS_PACE, STORE_QUEUE};
+use villein_model::presence::Presence;
 
 /// First bytes of a datagram about the store.
 pub(crate) const STORE_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 2];

@@ -7,18 +7,18 @@
 
 use super::message::{self, Length};
 use super::partition::{awaits_review, is_held_on_failure};
-use crate::config::lint::command::program_name;
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::child::output::explained;
 use crate::cx::child::timeout::redacted;
 use crate::cx::effect::Effect;
 use crate::cx::ids::ChildOwner;
-use crate::io::{ChildId, ChildStatus};
-use crate::limits::ALERT_TIMEOUT;
-use crate::model::alerts::{Alert, AlertId, Ledger, News, State};
+use villein_config::lint::command::program_name;
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_model::alerts::{Alert, AlertId, Ledger, News, State};
+use villein_model::io::{ChildId, ChildStatus};
+use villein_model::limits::ALERT_TIMEOUT;
 
 #[derive(Debug)]
 pub(super) struct Delivery {

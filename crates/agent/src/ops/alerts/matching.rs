@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::alerts::{Alert, AlertId, Ledger};
-use crate::model::problem::row::Subject;
 use crate::problems::causes::assessment::Finding;
+use villein_model::alerts::{Alert, AlertId, Ledger};
+use villein_model::problem::row::Subject;
 
 pub(super) struct Matching {
     /// For each alert, the index of its most severe finding.

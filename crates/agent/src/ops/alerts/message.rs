@@ -4,16 +4,16 @@
 
 use super::partition::describe_reach;
 use crate::cx::Cx;
-use crate::io::Spawn;
-use crate::limits::{ALERT_LATE, ALERTS_SHOWN};
-use crate::model::alerts::{Alert, AlertId, EVENT, End, State};
-use crate::model::problem::Severity;
-use crate::model::tags::tag_variables;
 use crate::problems::connectivity::may_be_partitioned;
-use crate::text::escape;
-use crate::text::time::{span, time};
 use serde_json::{Value, json};
 use villein_core::time::Duration;
+use villein_model::alerts::{Alert, AlertId, EVENT, End, State};
+use villein_model::io::Spawn;
+use villein_model::limits::{ALERT_LATE, ALERTS_SHOWN};
+use villein_model::problem::Severity;
+use villein_model::tags::tag_variables;
+use villein_model::text::escape;
+use villein_model::text::time::{span, time};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Length {

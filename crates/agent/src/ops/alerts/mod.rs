@@ -32,10 +32,6 @@ use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::features::cluster::LifecycleState;
-use crate::io::{ChildId, ChildStatus, FileContents, FileId};
-use crate::limits::{ALERT_POLL, ALERT_RECOVERY, ALERT_SPREAD_MAX, ALERT_SURVEY_PER_HOST};
-use crate::model::alerts::{Exchange, Group, Ledger, News};
-use crate::model::contact::StaleReason;
 use crate::ops::status::StatusCollector;
 use crate::problems::connectivity::may_be_partitioned;
 use crate::records::history::ChangeKind;
@@ -48,6 +44,10 @@ use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
+use villein_model::alerts::{Exchange, Group, Ledger, News};
+use villein_model::contact::StaleReason;
+use villein_model::io::{ChildId, ChildStatus, FileContents, FileId};
+use villein_model::limits::{ALERT_POLL, ALERT_RECOVERY, ALERT_SPREAD_MAX, ALERT_SURVEY_PER_HOST};
 
 #[derive(Debug, Default)]
 pub(crate) struct Alerts {

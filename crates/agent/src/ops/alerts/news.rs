@@ -6,13 +6,13 @@ use super::delivery::all_handlers;
 use super::matching::Matching;
 use super::overflow::Overflow;
 use crate::cx::Cx;
-use crate::limits::{ALERT_EFFECTS, ALERT_FLAPPING, ALERT_MOVE_AGE, ALERTS_WITH_MOVES};
-use crate::model::alerts::{Alert, AlertId, Details, End, Ledger, MOVE, State};
-use crate::model::leaders::{Move, Table};
-use crate::model::problem::{Problem, Severity};
-use crate::model::remedy;
 use crate::problems::causes::assessment::{Assessment, Finding};
 use villein_core::text::Text;
+use villein_model::alerts::{Alert, AlertId, Details, End, Ledger, MOVE, State};
+use villein_model::leaders::{Move, Table};
+use villein_model::limits::{ALERT_EFFECTS, ALERT_FLAPPING, ALERT_MOVE_AGE, ALERTS_WITH_MOVES};
+use villein_model::problem::{Problem, Severity};
+use villein_model::remedy;
 
 /// An alert for all handlers, with nothing but its state.
 pub(super) fn blank(state: State, severity: Severity, cx: &Cx<'_>) -> Alert {

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use super::news;
 use crate::cx::Cx;
-use crate::limits::{ALERT_SHARED_KEYS, ALERTS_CRITICAL, ALERTS_OF_RARE_CODE, ALERTS_SEPARATE};
-use crate::model::alerts::{Alert, AlertId, End, Ledger, Shared};
-use crate::model::problem::{Code, Severity};
 use crate::problems::causes::assessment::Finding;
+use villein_model::alerts::{Alert, AlertId, End, Ledger, Shared};
+use villein_model::limits::{ALERT_SHARED_KEYS, ALERTS_CRITICAL, ALERTS_OF_RARE_CODE, ALERTS_SEPARATE};
+use villein_model::problem::{Code, Severity};
 
 pub(super) struct Overflow<'a> {
     /// The alerts that cannot be dropped: in all, and for each code.

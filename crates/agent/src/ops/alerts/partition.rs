@@ -13,11 +13,6 @@ use super::matching::Matching;
 use super::news;
 use super::survey::Survey;
 use crate::cx::Cx;
-use crate::limits::{ALERT_RECONNECT, ALERT_SETTLE};
-use crate::model::alerts::{Alert, AlertId, Ledger, State};
-use crate::model::problem::row::{Scope, Subject};
-use crate::model::problem::{Code, Problem, Severity, listed};
-use crate::model::remedy::{self, Remedy};
 use crate::ops::status::StatusCollector;
 use crate::problems::causes::assessment::Assessment;
 use crate::problems::connectivity::may_be_partitioned;
@@ -26,6 +21,11 @@ use crate::records::history::{ChangeKind, History};
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::alerts::{Alert, AlertId, Ledger, State};
+use villein_model::limits::{ALERT_RECONNECT, ALERT_SETTLE};
+use villein_model::problem::row::{Scope, Subject};
+use villein_model::problem::{Code, Problem, Severity, listed};
+use villein_model::remedy::{self, Remedy};
 
 /// A host that reaches neither its cluster nor a receiver is probably the partitioned one. It reports only that, and holds
 /// back its conclusions about the others.

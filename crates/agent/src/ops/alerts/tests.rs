@@ -2,15 +2,15 @@ use super::delivery::Delivery;
 use super::matching::Matching;
 use super::message::{self, Length};
 use super::{news, trial};
-use crate::config::Settings;
 use crate::cx::testing::TestCx;
-use crate::io::ChildStatus;
-use crate::limits::{ALERT_TEXT, ALERTS};
-use crate::model::alerts::{Alert, AlertId, Ledger, News};
-use crate::model::problem::{Code, Problem};
-use crate::model::remedy::Remedy;
 use crate::problems::causes::assessment::Finding;
 use serde_json::Value;
+use villein_config::Settings;
+use villein_model::alerts::{Alert, AlertId, Ledger, News};
+use villein_model::io::ChildStatus;
+use villein_model::limits::{ALERT_TEXT, ALERTS};
+use villein_model::problem::{Code, Problem};
+use villein_model::remedy::Remedy;
 
 struct Notifier {
     test: TestCx,

@@ -6,10 +6,10 @@ use super::delivery::Delivery;
 use super::news;
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
-use crate::limits::ALERT_TEXT;
-use crate::model::alerts::{Alert, AlertId, Ledger, News, State};
-use crate::model::problem::Severity;
 use villein_core::text::Text;
+use villein_model::alerts::{Alert, AlertId, Ledger, News, State};
+use villein_model::limits::ALERT_TEXT;
+use villein_model::problem::Severity;
 
 #[derive(Debug)]
 pub(super) struct Trial {

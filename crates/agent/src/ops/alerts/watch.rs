@@ -10,19 +10,19 @@ use super::news;
 use super::partition::{Hold, awaits_review};
 use super::survey::Survey;
 use crate::cx::Cx;
-use crate::limits::{
-    ALERT_PARTITION_ONSET, ALERT_POLL, ALERT_RETRY_FIRST, ALERT_RETRY_MAX, ALERT_SURVEY_MIN,
-    ALERT_SURVEY_PER_HOST,
-};
-use crate::model::alerts::{Alert, AlertId, Ledger, News, State};
-use crate::model::leaders::Table;
-use crate::model::problem::row::Scope;
 use crate::ops::status::StatusCollector;
 use crate::problems::causes::assessment::Assessment;
 use crate::problems::connectivity::may_be_partitioned;
 use crate::records::View;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
+use villein_model::alerts::{Alert, AlertId, Ledger, News, State};
+use villein_model::leaders::Table;
+use villein_model::limits::{
+    ALERT_PARTITION_ONSET, ALERT_POLL, ALERT_RETRY_FIRST, ALERT_RETRY_MAX, ALERT_SURVEY_MIN,
+    ALERT_SURVEY_PER_HOST,
+};
+use villein_model::problem::row::Scope;
 
 #[derive(Debug, Default)]
 pub(super) struct Watch {

@@ -2,12 +2,12 @@
 //!
 //! Invariant: a fault has the same wording whether it affects one peer or many.
 
-use crate::limits::{EXAM_LOST, EXAM_PACKETS};
-use crate::model::peer::Got;
-use crate::model::problem::Code;
-use crate::model::remedy::{self, Remedy};
 use std::mem::discriminant;
 use std::net::SocketAddr;
+use villein_model::limits::{EXAM_LOST, EXAM_PACKETS};
+use villein_model::peer::Got;
+use villein_model::problem::Code;
+use villein_model::remedy::{self, Remedy};
 
 /// Something that is wrong between this host and another one.
 #[derive(Clone, Debug, PartialEq, Eq)]

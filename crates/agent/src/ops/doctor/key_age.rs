@@ -6,13 +6,13 @@
 use super::problems::Diagnosis;
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
-use crate::io::{FileContents, FileId};
-use crate::limits::{KEY_AGE_PAUSE, KEY_MESSAGES, KEY_MESSAGES_PER_SECOND};
-use crate::model::problem::{Code, Severity};
-use crate::model::remedy;
-use crate::text::time::span;
 use sha2::{Digest, Sha256};
 use villein_core::time::{Duration, FIRST_DATE, Instant};
+use villein_model::io::{FileContents, FileId};
+use villein_model::limits::{KEY_AGE_PAUSE, KEY_MESSAGES, KEY_MESSAGES_PER_SECOND};
+use villein_model::problem::{Code, Severity};
+use villein_model::remedy;
+use villein_model::text::time::span;
 
 const FORMAT: &str = "villein key-age 1";
 

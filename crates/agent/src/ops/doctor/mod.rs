@@ -21,11 +21,6 @@ use self::watch::Watch;
 use crate::cx::Cx;
 use crate::cx::effect::{DoctorCall, ReplyTo};
 use crate::cx::request::{RequestId, Response};
-use crate::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
-use crate::model::peer::{Examine, Got, PeerMessage};
-use crate::model::presence::Presence;
-use crate::model::problem::{Acceptance, Code, Placed, causes, folded, kind};
-use crate::model::remedy;
 use crate::records::View;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -36,6 +31,11 @@ use villein_core::note::Note;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
+use villein_model::peer::{Examine, Got, PeerMessage};
+use villein_model::presence::Presence;
+use villein_model::problem::{Acceptance, Code, Placed, causes, folded, kind};
+use villein_model::remedy;
 use villein_rpc::Reply as RpcReply;
 
 /// Tests that this agent does, for its own clients and for other agents.

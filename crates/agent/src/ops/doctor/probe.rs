@@ -5,9 +5,6 @@
 
 use crate::cx::Cx;
 use crate::cx::effect::{DoctorCall, ReplyTo};
-use crate::limits::{EXAM_ANSWER, EXAM_DETOUR, EXAM_LARGE, EXAM_PACE, EXAM_PACKETS, EXAM_TIME};
-use crate::model::peer::{Examine, Examined, Got, PeerMessage};
-use crate::model::problem::Problem;
 use crate::problems::host;
 use crate::records::View;
 use std::fmt;
@@ -19,6 +16,9 @@ use villein_core::member::{CallNews, Member, MemberHead, Status};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::limits::{EXAM_ANSWER, EXAM_DETOUR, EXAM_LARGE, EXAM_PACE, EXAM_PACKETS, EXAM_TIME};
+use villein_model::peer::{Examine, Examined, Got, PeerMessage};
+use villein_model::problem::Problem;
 
 /// Bytes around the body of a packet, with encryption and a label of ordinary length.
 const AROUND: usize = 100;

@@ -6,12 +6,6 @@
 use super::fault::{Ends, Fault, Kind, Way};
 use super::probe::Test;
 use crate::cx::Cx;
-use crate::limits::{CLOCK_DIFFERENCE, PROBLEM_NAMES};
-use crate::model::contact::ConnectFailure;
-use crate::model::peer::{Examined, Got};
-use crate::model::presence::Presence;
-use crate::model::problem::{Acceptance, CLUSTER_PREFIX, Code, Problem, Severity, kind, listed};
-use crate::model::remedy::{self, Remedy, argument};
 use crate::problems::cluster::absence;
 use crate::problems::keyless::RUNS_WITHOUT_KEY;
 use crate::records::View;
@@ -19,6 +13,12 @@ use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::member::{Absence, Member, PeerKind};
 use villein_core::text::Text;
+use villein_model::contact::ConnectFailure;
+use villein_model::limits::{CLOCK_DIFFERENCE, PROBLEM_NAMES};
+use villein_model::peer::{Examined, Got};
+use villein_model::presence::Presence;
+use villein_model::problem::{Acceptance, CLUSTER_PREFIX, Code, Problem, Severity, kind, listed};
+use villein_model::remedy::{self, Remedy, argument};
 use villein_rpc::response::Finding;
 
 /// Something that was found.

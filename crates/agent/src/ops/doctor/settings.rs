@@ -1,16 +1,16 @@
-//! Problems in the running configuration: its [warnings](crate::config::lint), and voters that are not members.
+//! Problems in the running configuration: its [warnings](villein_config::lint), and voters that are not members.
 //!
 //! Invariant: `doctor` shows the warnings of the configuration in effect, and they do not change its exit status.
 
 use super::problems::Diagnosis;
-use crate::config::decoder::place_of;
 use crate::cx::Cx;
-use crate::limits::VOTER_UNKNOWN;
-use crate::model::problem::Code;
-use crate::text::escape;
+use villein_config::decoder::place_of;
 use villein_core::gotext::quote;
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_model::limits::VOTER_UNKNOWN;
+use villein_model::problem::Code;
+use villein_model::text::escape;
 
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
@@ -49,7 +49,7 @@ impl Settings {
                 Code::ConfigWarning,
                 &own,
                 if may_change { warning } else { &brief },
-                crate::config::lint::REMEDY,
+                villein_config::lint::REMEDY,
             )
         };
         self.warnings.iter().map(finding).collect()

@@ -7,8 +7,6 @@
 use super::fault::{Fault, Kind};
 use super::problems::Diagnosis;
 use crate::cx::Cx;
-use crate::limits::{WATCH_CONNECTION, WATCH_PAUSE, WATCH_REMINDER, WATCH_TESTS};
-use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
@@ -17,6 +15,8 @@ use villein_core::member::{Member, Status};
 use villein_core::note::{Level, Note};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::limits::{WATCH_CONNECTION, WATCH_PAUSE, WATCH_REMINDER, WATCH_TESTS};
+use villein_model::text::escape;
 
 /// Signs of faults, and what became of them.
 #[derive(Debug, Default)]

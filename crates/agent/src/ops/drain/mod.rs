@@ -20,10 +20,6 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::RequestId;
 use crate::features::{Features, dns, files};
-use crate::io::Conn;
-use crate::model::out_of_service::OutOfService;
-use crate::model::peer::trailer::DrainScope;
-use crate::model::service::SERVICES;
 use crate::records::Input;
 use crate::records::catalog_file::CatalogFile;
 use crate::records::discovery::Discovery;
@@ -32,6 +28,10 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
+use villein_model::io::Conn;
+use villein_model::out_of_service::OutOfService;
+use villein_model::peer::trailer::DrainScope;
+use villein_model::service::SERVICES;
 use villein_rpc::drain::AwaitDrain;
 
 /// Both sides of this agent.
@@ -185,7 +185,7 @@ impl Announcement {
             files::Blocker::OutdatedCopy { path, holder } => {
                 format!(
                     "{path} is outdated in {}, which mounts it singly",
-                    crate::text::escape::line(holder.as_bytes())
+                    villein_model::text::escape::line(holder.as_bytes())
                 )
             }
             files::Blocker::NotLoaded { path, evidence } => {

@@ -1,13 +1,13 @@
 //! The wait for the clients of this agent's Consul API to fetch a change that the agent has.
 
 use crate::cx::Cx;
-use crate::limits::{READER_LAG, READER_POLL};
-use crate::model::problem::listed;
 use crate::records::discovery::Discovery;
 use crate::records::discovery::index::Topic;
 
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::limits::{READER_LAG, READER_POLL};
+use villein_model::problem::listed;
 
 #[derive(Debug, Default)]
 pub(super) struct ReaderWait {

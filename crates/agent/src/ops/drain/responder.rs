@@ -3,12 +3,12 @@
 use super::{Announcement, Blocker, Parts};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
-use crate::limits::DRAIN_READERS;
-use crate::model::peer::{PeerMessage, trailer};
 use villein_core::command::Command;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::time::Instant;
+use villein_model::limits::DRAIN_READERS;
+use villein_model::peer::{PeerMessage, trailer};
 
 /// Questions of other hosts. Their number is that of the calls that a node takes.
 #[derive(Debug, Default)]

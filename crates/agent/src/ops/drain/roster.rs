@@ -5,8 +5,6 @@
 
 use super::Blocker;
 use crate::cx::Cx;
-use crate::limits::{DRAIN_CALLS, DRAIN_RETRY, DRAIN_TURNS, DRAIN_UNCONFIRMED};
-use crate::model::peer::{PeerMessage, trailer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::command::Reply;
@@ -14,6 +12,8 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, MemberHead, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::limits::{DRAIN_CALLS, DRAIN_RETRY, DRAIN_TURNS, DRAIN_UNCONFIRMED};
+use villein_model::peer::{PeerMessage, trailer};
 
 #[derive(Debug, Default)]
 pub(super) struct Roster {
@@ -253,7 +253,8 @@ fn progress(news: &CallNews) -> Option<Option<Blocker>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cx::testing::{TestCx, config};
+    use crate::cx::testing::TestCx;
+    use villein_config::testing::config;
 
     #[test]
     fn members_that_hang_keep_no_other_from_being_asked() {

@@ -6,9 +6,9 @@ use super::findings::Findings;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::features::files::{Evidence, FileState, HoldReason};
-use crate::limits::RELOAD_WAIT;
 use crate::records::View;
 use villein_core::time::Instant;
+use villein_model::limits::RELOAD_WAIT;
 
 #[derive(Debug)]
 pub(super) struct Completion {

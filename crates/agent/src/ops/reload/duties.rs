@@ -4,15 +4,15 @@
 //! the host that leads in the end lacks it. Invariant: a standby whose addresses are unknown is taken to have them.
 
 use super::findings::{Action, Findings, HarmKind, Kind};
-use crate::config::Dynamic;
-use crate::config::entry::duty::DutyRule;
 use crate::cx::Cx;
 use crate::features::duties::LeaseState;
-use crate::io::preflight::AddressObstacle;
-use crate::model::presence::Presence;
 use crate::records::View;
 use std::net::IpAddr;
+use villein_config::Dynamic;
+use villein_config::entry::duty::DutyRule;
 use villein_core::text::Text;
+use villein_model::io::preflight::AddressObstacle;
+use villein_model::presence::Presence;
 use villein_rpc::response::{Duties, Duty};
 
 /// The settings on both sides of a reload, and the duties of the cluster.

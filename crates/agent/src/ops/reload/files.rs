@@ -4,11 +4,11 @@
 
 use super::findings::{Action, Findings, HarmKind, Kind};
 use super::renames::follows_rename;
-use crate::config::Dynamic;
-use crate::config::entry::file::FileRule;
 use crate::features::files::{Fate, FileEffect, HoldReason, Proposal, would_expose};
-use crate::limits::PREVIEW_BYTES;
-use crate::text::escape;
+use villein_config::Dynamic;
+use villein_config::entry::file::FileRule;
+use villein_model::limits::PREVIEW_BYTES;
+use villein_model::text::escape;
 use villein_rpc::reload::{FileChange, state};
 
 /// `effects` has one element for each entry of the new settings.

@@ -2,13 +2,13 @@
 //!
 //! Invariant: the report leaves only through [`Findings::into_redacted`], which removes keys and tokens from all its text.
 
-use crate::config::decoder::decode;
-use crate::config::lists::{FileSet, Verdict};
-use crate::config::raw::RawDuty;
-use crate::config::redaction::Redactor;
-use crate::config::reload::Reloader;
-use crate::io::ConfigFile;
+use villein_config::decoder::decode;
+use villein_config::lists::{FileSet, Verdict};
+use villein_config::raw::RawDuty;
+use villein_config::redaction::Redactor;
+use villein_config::reload::Reloader;
 use villein_core::text::Text;
+use villein_model::io::ConfigFile;
 use villein_rpc::reload::{CONFIG_INVALID, Change, Harm, ReloadReport};
 
 #[derive(Debug, Default)]

@@ -6,12 +6,12 @@
 //! Invariant: failures count against a change only if they last longer than a program needs to restart, and are clearly more
 //! frequent than before.
 
-use crate::config::entry::check::CheckRule;
-use crate::limits::{
+use villein_config::entry::check::CheckRule;
+use villein_core::time::{Duration, Instant};
+use villein_model::limits::{
     BASELINE_RUNS, BASELINE_TIME, VERIFY_BURSTS, VERIFY_EXTENSION, VERIFY_FAILURES, VERIFY_RECOVERY,
     VERIFY_TOLERANCE, VERIFY_WINDOW,
 };
-use villein_core::time::{Duration, Instant};
 
 const THROTTLED: &str = "the site limits its requests, and has answered with status 429";
 
@@ -224,7 +224,7 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::VERIFY_PAUSE;
+    use villein_model::limits::VERIFY_PAUSE;
 
     /// The results of a script: `.` passes, `x` fails, `t` times out, and `4` is throttled. What follows `|` repeats for ever.
     fn runs(script: &str) -> impl Iterator<Item = (Outcome, Duration)> {

@@ -7,16 +7,16 @@ use super::findings::{Findings, HarmKind};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{KvAsk, KvClient};
-use crate::limits::{ELEMENT_WORK, STEP_BYTES, STEP_WORK};
-use crate::model::encryption::{EncryptedPrefixes, Prefix};
-use crate::model::kv::{describe, is_below};
-use crate::model::remedy::argument;
-use crate::text::escape;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::store::kv::{Error, Found, Item, Outcome, Scope};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::encryption::{EncryptedPrefixes, Prefix};
+use villein_model::kv::{describe, is_below};
+use villein_model::limits::{ELEMENT_WORK, STEP_BYTES, STEP_WORK};
+use villein_model::remedy::argument;
+use villein_model::text::escape;
 
 #[derive(Debug)]
 pub(super) struct NeededKeys {
@@ -204,7 +204,7 @@ fn trees<'a>(prefixes: impl Iterator<Item = &'a Prefix>) -> Vec<Text> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::encryption::ValueKey;
+    use villein_model::encryption::ValueKey;
 
     /// Reads `PREFIX=KEY,KEY PREFIX=`. The ID of a key is its first letter.
     fn prefixes(text: &str) -> EncryptedPrefixes {

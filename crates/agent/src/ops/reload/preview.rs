@@ -11,22 +11,22 @@ use super::needed_keys::NeededKeys;
 use super::trials::Trials;
 use super::verification::Change;
 use super::{files, services, settings};
-use crate::config::generation::Generation;
-use crate::config::lists::{FileSet, Verdict};
-use crate::config::reload::Plan;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::features::duties::Listing;
 use crate::features::files::{Arrival, Cluster, Fate, FileEffect, Previews, Proposal};
-use crate::io::preflight::Preflight;
 use crate::io::render::{RenderId, RenderOutput};
-use crate::io::{ChildId, ChildStatus, FileId};
 use crate::records::View;
 use std::sync::Arc;
+use villein_config::generation::Generation;
+use villein_config::lists::{FileSet, Verdict};
+use villein_config::reload::Plan;
 use villein_core::store::kv::{Outcome, Scope};
 use villein_core::time::{Instant, earliest};
+use villein_model::io::preflight::Preflight;
+use villein_model::io::{ChildId, ChildStatus, FileId};
 use villein_rpc::response::Duties;
 
 #[derive(Debug)]

@@ -4,21 +4,21 @@
 //! Invariants: a check counts against a change only if its entry is unchanged. A check that is left out is named, with the reason.
 
 use super::judgement::{Baseline, Decision, Outcome, Window};
-use crate::config::Dynamic;
-use crate::config::entry::check::{CheckRule, Method};
-use crate::config::entry::duty::DutyRule;
-use crate::config::entry::http_check;
-use crate::config::entry::site_check::SiteCheck;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use crate::features::duties::{LeaseState, check_environment};
 use crate::features::health::Trial;
-use crate::io::{ChildId, ChildStatus};
-use crate::limits::{PREVIEW_CHECKS, VERIFY_PAUSE};
 use crate::records::View;
 use std::net::IpAddr;
+use villein_config::Dynamic;
+use villein_config::entry::check::{CheckRule, Method};
+use villein_config::entry::duty::DutyRule;
+use villein_config::entry::http_check;
+use villein_config::entry::site_check::SiteCheck;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::io::{ChildId, ChildStatus};
+use villein_model::limits::{PREVIEW_CHECKS, VERIFY_PAUSE};
 
 const REDEFINED: &str = "this reload adds or changes its entry";
 

@@ -5,9 +5,9 @@
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::features::files::Wait;
-use crate::limits::RELOAD_PROGRESS;
 use crate::records::View;
 use villein_core::time::Instant;
+use villein_model::limits::RELOAD_PROGRESS;
 use villein_rpc::Reply;
 use villein_rpc::reload::{Progress, Reload};
 

@@ -3,10 +3,10 @@
 //! Invariant: only what a template reads counts, and never its text. Two sites may share their servers and their port.
 
 use crate::features::files::FileEffect;
-use crate::model::service::Services;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_core::text::Text;
+use villein_model::service::Services;
 
 /// Whether the file begins to read another service that has all healthy instances of this one. `before` has the lost service,
 /// and `after` is the cluster from which the file would be made.

@@ -3,16 +3,16 @@
 //! After a refusal or a rollback, the `files` and `duties` that run are not those of the accepted configuration. So they are compared
 //! with the entries and the templates in use. Invariant: white space, and the division into files, make no difference.
 
-use crate::config::File;
-use crate::config::entry::file::{FileRule, Source};
-use crate::config::merge::merge;
-use crate::config::reload::Reloader;
 use crate::cx::Cx;
-use crate::io::preflight::Review;
-use crate::io::{ConfigFile, FileContents};
 use crate::records::View;
 use crate::records::config::OnDisk;
-use crate::render::template::Template;
+use villein_config::File;
+use villein_config::entry::file::{FileRule, Source};
+use villein_config::merge::merge;
+use villein_config::reload::Reloader;
+use villein_model::io::preflight::Review;
+use villein_model::io::{ConfigFile, FileContents};
+use villein_model::render::template::Template;
 
 /// `None` if the driver has not looked.
 pub(crate) fn compare(review: &Review, reloader: &Reloader, view: View<'_>, cx: &Cx<'_>) -> Option<OnDisk> {

@@ -5,14 +5,14 @@
 
 use super::completion::Completion;
 use super::preview::Answer;
-use crate::config::Dynamic;
-use crate::config::entry::file::FileRule;
-use crate::config::generation::{Entry, Generation, Withdrawn};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, Restoration};
 use crate::features::files::{Cluster, Evidence, Fate, FileEffect, FileState, HoldReason, Previews};
 use crate::records::View;
 use std::path::PathBuf;
+use villein_config::Dynamic;
+use villein_config::entry::file::FileRule;
+use villein_config::generation::{Entry, Generation, Withdrawn};
 use villein_core::time::Instant;
 
 /// The generation from before a reload.

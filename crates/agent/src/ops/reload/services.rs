@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::findings::{Action, Findings, HarmKind, Kind};
 use super::renames::{follows_rename, reads_other_name};
-use crate::config::Dynamic;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::features::files::{FileEffect, Proposal};
-use crate::model::service::ServiceName;
+use villein_config::Dynamic;
+use villein_model::service::ServiceName;
 
 pub(super) fn compare(
     proposed: &Dynamic,

@@ -1,15 +1,15 @@
 //! The settings that a reload changes, those that wait for a restart, and the errors that it adds.
 
 use super::findings::{Findings, HarmKind};
-use crate::config::File;
-use crate::config::listing::differences::{self, Difference};
-use crate::config::merge::merge;
-use crate::config::raw::find_setting;
-use crate::config::reload::{Plan, Reloader};
 use crate::cx::Cx;
-use crate::io::preflight::SettingError;
 use serde_json::Value;
+use villein_config::File;
+use villein_config::listing::differences::{self, Difference};
+use villein_config::merge::merge;
+use villein_config::raw::find_setting;
+use villein_config::reload::{Plan, Reloader};
 use villein_core::text::Text;
+use villein_model::io::preflight::SettingError;
 use villein_rpc::reload::SettingChange;
 
 const KEY: &str = "encrypt_key";

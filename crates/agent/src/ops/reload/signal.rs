@@ -14,22 +14,22 @@
 
 use super::findings::Findings;
 use super::preview::{Answer, Preview};
-use crate::config::entry::file::Source;
-use crate::config::lists::{FileSet, Verdict};
-use crate::config::reload::{Plan, Reloader};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, SignalStep};
 use crate::cx::ids::FileOwner;
-use crate::io::preflight::{Preflight, PreflightRequest};
-use crate::io::{ConfigFile, FileId, FileOp};
-use crate::limits::SIGNAL_GRACE;
 use crate::records::View;
 use crate::records::refused::running_files;
-use crate::render::template::Template;
-use crate::text::escape;
 use std::collections::BTreeMap;
+use villein_config::entry::file::Source;
+use villein_config::lists::{FileSet, Verdict};
+use villein_config::reload::{Plan, Reloader};
 use villein_core::note::Level;
 use villein_core::time::{Instant, earliest};
+use villein_model::io::preflight::{Preflight, PreflightRequest};
+use villein_model::io::{ConfigFile, FileId, FileOp};
+use villein_model::limits::SIGNAL_GRACE;
+use villein_model::render::template::Template;
+use villein_model::text::escape;
 
 #[derive(Debug, Default)]
 pub(super) struct Signals {

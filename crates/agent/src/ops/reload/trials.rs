@@ -3,21 +3,21 @@
 //! Invariant: a failure is harm only if what the check tests has changed, and its subject is healthy now.
 
 use super::findings::{Findings, HarmKind, Kind};
-use crate::config::Dynamic;
-use crate::config::entry::check::{CheckRule, Method, ProbeOptions};
-use crate::config::entry::duty::DutyRule;
-use crate::config::entry::service::{ServiceRule, Source};
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use crate::features::duties::check_environment;
 use crate::features::health::{Trial, Verdicts};
-use crate::io::{ChildId, ChildStatus};
-use crate::limits::{PREVIEW_CHECK_GAP, PREVIEW_CHECK_GAPS, PREVIEW_CHECKS};
-use crate::model::service::State;
 use crate::problems::site_failure;
 use crate::records::View;
+use villein_config::Dynamic;
+use villein_config::entry::check::{CheckRule, Method, ProbeOptions};
+use villein_config::entry::duty::DutyRule;
+use villein_config::entry::service::{ServiceRule, Source};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::io::{ChildId, ChildStatus};
+use villein_model::limits::{PREVIEW_CHECK_GAP, PREVIEW_CHECK_GAPS, PREVIEW_CHECKS};
+use villein_model::service::State;
 use villein_rpc::reload::CheckRun;
 
 #[derive(Debug)]
@@ -335,10 +335,10 @@ fn tests_the_same(old: &CheckRule, new: &CheckRule) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::File;
-    use crate::config::raw::RawCheck;
     use crate::cx::testing::TestCx;
-    use crate::cx::testing::configured;
+    use villein_config::File;
+    use villein_config::raw::RawCheck;
+    use villein_config::testing::configured;
 
     #[test]
     fn check_starts_when_the_previous_one_has_ended_or_is_slow() {

@@ -9,16 +9,16 @@ use super::preview::Answer;
 use super::probes::Probes;
 use super::progress;
 use super::rollback::{Outcome, Previous, Rollback};
-use crate::config::Dynamic;
-use crate::config::generation::{Entry, Generation};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::features::files::{Fate, FileEffect, FileState, ReloadFault};
-use crate::io::preflight::Preflight;
 use crate::records::View;
-use crate::text::escape;
+use villein_config::Dynamic;
+use villein_config::generation::{Entry, Generation};
 use villein_core::note::Level;
 use villein_core::time::Instant;
+use villein_model::io::preflight::Preflight;
+use villein_model::text::escape;
 
 const NOTHING_CHECKED: &str = "nothing was checked after the change, because this host has no unchanged site check or duty check \
                                that passed before it. With a site check, a change that breaks the site is taken back";

@@ -8,27 +8,27 @@
 mod settings;
 
 use self::settings::Subject;
-use crate::config::Sources;
 use crate::cx::Cx;
 use crate::cx::fanout::{Answers, NoAnswer};
 use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
 use crate::features::files::departed::may_return;
-use crate::io::secret_files::{InspectedFiles, SecretFiles};
-use crate::limits::{AUDIT_DISK_TIME, AUDITS};
-use crate::model::exposure::{Exposure, Kind, bounded};
-use crate::model::peer::PeerMessage;
-use crate::model::presence::Presence;
-use crate::model::remedy::argument;
 use crate::records::{Input, View};
-use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use villein_config::Sources;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::exposure::{Exposure, Kind, bounded};
+use villein_model::io::secret_files::{InspectedFiles, SecretFiles};
+use villein_model::limits::{AUDIT_DISK_TIME, AUDITS};
+use villein_model::peer::PeerMessage;
+use villein_model::presence::Presence;
+use villein_model::remedy::argument;
+use villein_model::text::escape;
 use villein_rpc::Reply;
 use villein_rpc::response::Finding;
 

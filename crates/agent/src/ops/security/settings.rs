@@ -2,13 +2,13 @@
 //!
 //! Invariant: only values in effect count, so a change that waits for a restart does not end a finding.
 
-use crate::config::{Changes, Settings, Sources};
 use crate::cx::Cx;
-use crate::model::exposure::{Exposure, Kind};
-use crate::text::escape;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use villein_config::{Changes, Settings, Sources};
 use villein_core::text::Text;
+use villein_model::exposure::{Exposure, Kind};
+use villein_model::text::escape;
 use villein_text::address::split_port;
 
 /// The configuration under audit.

@@ -1,11 +1,12 @@
 use super::*;
-use crate::config::decoder::decode;
-use crate::config::{HostFacts, Settings};
 use crate::cx::effect::Effect;
-use crate::cx::testing::{TestCx, config};
-use crate::limits::{AUDIT_FINDINGS, AUDIT_TEXT};
+use crate::cx::testing::TestCx;
 use serde_json::{Value, json};
+use villein_config::decoder::decode;
+use villein_config::testing::config;
+use villein_config::{HostFacts, Settings};
 use villein_core::command::Command;
+use villein_model::limits::{AUDIT_FINDINGS, AUDIT_TEXT};
 
 fn codes(found: &[Exposure]) -> String {
     found.iter().map(|exposure| &*exposure.code).collect::<Vec<_>>().join(" ")
@@ -107,5 +108,5 @@ fn disk_that_hangs_leaves_the_host_partly_examined() {
 
 #[test]
 fn codes_of_findings_differ_from_those_of_problems() {
-    assert!(Kind::ACCEPTABLE.iter().all(|kind| crate::model::problem::Code::parse(kind.code()).is_none()));
+    assert!(Kind::ACCEPTABLE.iter().all(|kind| villein_model::problem::Code::parse(kind.code()).is_none()));
 }

@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::features::duties::Listing;
-use crate::limits::REPORTS_AT_ONCE;
-use crate::model::outages::OutageDigest;
-use crate::model::peer::{HostReport, trailer};
 use crate::problems::cluster::jobs;
 use crate::problems::cluster::outages::ReportedOutages;
 use crate::problems::reports::drain_reasons;
 use crate::problems::reports::gathered::Gathered;
+use crate::problems::reports::own;
 use crate::problems::sites;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
+use villein_model::limits::REPORTS_AT_ONCE;
+use villein_model::outages::OutageDigest;
+use villein_model::peer::{HostReport, trailer};
 
 /// Decodes the answers in slices, so that those of a large cluster delay no other input.
 #[derive(Debug)]
@@ -51,7 +52,7 @@ impl Decoder {
 
             // The member may have been forgotten, or replaced by another program, since it was asked.
             if MemberHead::named(cx.node, &name).is_some_and(|member| member.versions.is_agent()) {
-                self.gathered.reports.insert(name, HostReport::read(&answer).map(brief));
+                self.gathered.reports.insert(name, own::read(&answer).map(brief));
             }
         }
         self.remaining.is_empty()

@@ -1,8 +1,8 @@
 //! The scheduled jobs in the cluster's status.
 
 use crate::cx::Cx;
-use crate::model::service::job::Job;
-use crate::model::status_items::item;
+use villein_model::service::job::Job;
+use villein_model::status_items::item;
 use villein_rpc::response::{HostHealth, JobStatus, StatusItem};
 
 /// The overdue jobs come first, because a summary shows only the beginning of a list.

@@ -1,9 +1,9 @@
 //! A status as JSON, the same from `villein status -format=json` and `GET /v1/status`.
 
-use crate::model::problem::Severity;
-use crate::text::gojson::text;
-use crate::text::time::time;
 use serde_json::{Map, Value, json};
+use villein_model::problem::Severity;
+use villein_model::text::gojson::text;
+use villein_model::text::time::time;
 use villein_rpc::response::{HostHealth, JobStatus, SiteStatus, Status, StatusFault, StatusItem};
 
 /// One line of JSON. The key of each list is its title in lower case, with `_` for spaces.

@@ -1,16 +1,16 @@
 //! Problems as the lines of a status.
 
 use crate::cx::Cx;
-use crate::limits::{FAILED_APART, FAILED_TOGETHER};
-use crate::model::problem::{Age, Code, Placed, Problem, Severity, causes, counted, kind, listed};
-use crate::model::remedy;
-use crate::model::tags::is_reserved;
 use crate::problems::causes::explanation::{Explainer, Explanation, first_of_all};
 use crate::problems::causes::maintenance::PlannedWork;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use villein_core::member::Member;
 use villein_core::text::Text;
+use villein_model::limits::{FAILED_APART, FAILED_TOGETHER};
+use villein_model::problem::{Age, Code, Placed, Problem, Severity, causes, counted, kind, listed};
+use villein_model::remedy;
+use villein_model::tags::is_reserved;
 use villein_rpc::response::StatusFault;
 
 /// A problem that several hosts may share, with the record that clients get.

@@ -4,15 +4,6 @@ use super::lines::{Line, records};
 use super::overview::{drain_age, out_of_service, status, timed, unsure};
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
-use crate::limits::HISTORY_SHOWN;
-use crate::model::host::Host;
-use crate::model::out_of_service::OutOfService;
-use crate::model::peer::HostReport;
-use crate::model::presence::Presence;
-use crate::model::problem::Problem;
-use crate::model::problem::row::Scope;
-use crate::model::service::Instance;
-use crate::model::status_items::{InstanceLine, item, title};
 use crate::problems::causes::explanation::Explainer;
 use crate::problems::cluster::members::{of_member, unresponsive};
 use crate::problems::cluster::services::Services;
@@ -22,6 +13,15 @@ use crate::problems::reports::gathered::Gathered;
 use crate::records::View;
 use villein_core::member::{Absence, Member, PeerKind};
 use villein_core::text::Text;
+use villein_model::host::Host;
+use villein_model::limits::HISTORY_SHOWN;
+use villein_model::out_of_service::OutOfService;
+use villein_model::peer::HostReport;
+use villein_model::presence::Presence;
+use villein_model::problem::Problem;
+use villein_model::problem::row::Scope;
+use villein_model::service::Instance;
+use villein_model::status_items::{InstanceLine, item, title};
 use villein_rpc::response::{Account, Status, StatusItem, verdict};
 
 /// `report` is `None` for a member that was not asked.
@@ -52,7 +52,7 @@ pub(super) fn describe(
         Presence::Failed | Presence::Left => format!("has {}", member.status.name()),
         _ => format!("is {}", member.status.name()),
     };
-    let problems = crate::model::problem::counted(faults.iter().map(|problem| problem.severity));
+    let problems = villein_model::problem::counted(faults.iter().map(|problem| problem.severity));
     let (verdict, headline) = match cx.stale {
         Some(stale) => (verdict::UNSURE, unsure(stale, view, cx)),
         None => (
@@ -145,7 +145,7 @@ fn about(member: &Member, report: Option<&HostReport>, view: View<'_>, cx: &Cx<'
     let tags = member
         .tags
         .iter()
-        .filter(|(name, _)| !crate::model::tags::is_reserved(name))
+        .filter(|(name, _)| !villein_model::tags::is_reserved(name))
         .map(|(name, value)| format!("{name}={value}"));
     let rtt_ms = Host::of(member, cx.node).rtt_ms.filter(|_| *member.name != *cx.node.name());
     let facts = [

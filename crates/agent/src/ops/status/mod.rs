@@ -26,17 +26,13 @@ use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
 use crate::features::duties::Listing;
 use crate::features::files::departed::may_return;
-use crate::limits::STATUS_PAUSE;
-use crate::model::out_of_service;
-use crate::model::peer::{HostReport, PeerMessage, trailer};
-use crate::model::presence::Presence;
 use crate::ops::doctor::{Doctor, Examination};
 use crate::ops::why::{Question, Why};
 use crate::problems::causes::assessment::Assessment;
 use crate::problems::cluster::outages::{self, ReportedOutages, Witnesses};
 use crate::problems::host::{files, mounts};
 use crate::problems::reports::gathered::{self, Gathered};
-use crate::problems::reports::own::can_report;
+use crate::problems::reports::own::{self, can_report};
 use crate::problems::{cluster, connectivity};
 use crate::records::{Input, View};
 use std::collections::BTreeMap;
@@ -46,6 +42,10 @@ use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::limits::STATUS_PAUSE;
+use villein_model::out_of_service;
+use villein_model::peer::{HostReport, PeerMessage, trailer};
+use villein_model::presence::Presence;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
 use villein_rpc::voters::Voters;
@@ -337,8 +337,8 @@ impl StatusCollector {
         let Some(member) = cx.node.member(&account.node) else {
             return cx.respond(client, unknown(&account.node));
         };
-        let own = (*member.name == *cx.node.name()).then(|| Ok(HostReport::new(true, view, cx)));
-        let report = own.or_else(|| answers.get(&member.name).map(HostReport::read));
+        let own = (*member.name == *cx.node.name()).then(|| Ok(own::report(true, view, cx)));
+        let report = own.or_else(|| answers.get(&member.name).map(own::read));
         let status = member::describe(&member, report.as_ref(), account, self.gathered.as_ref(), view, cx);
         cx.respond(client, Response::Status(Arc::new(status)));
     }
@@ -349,8 +349,7 @@ impl StatusCollector {
         match PeerMessage::decode(body) {
             Some(PeerMessage::Report { has_details }) => {
                 let duties = view.features.duties.report();
-                let report =
-                    HostReport { voter: duties.as_voter(cx), ..HostReport::new(has_details, view, cx) };
+                let report = HostReport { voter: duties.as_voter(cx), ..own::report(has_details, view, cx) };
                 let body = report.encode(outages::digest(view, cx), &duties.elections(cx));
                 cx.command(ReplyTo::Nobody, Command::Say { call, body });
             }

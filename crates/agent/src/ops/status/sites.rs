@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 use crate::cx::Cx;
-use crate::limits::SITE_HOSTS;
-use crate::model::site_result::{SiteRequest, SiteResult};
 use crate::problems::reports::gathered::Gathered;
 use crate::problems::sites::observations;
 use crate::records::View;
 use crate::records::sites::serving_member;
 use villein_core::text::Text;
+use villein_model::limits::SITE_HOSTS;
+use villein_model::site_result::{SiteRequest, SiteResult};
 use villein_rpc::response::{HostHealth, SiteStatus, site_health};
 
 /// The results of one site. Each value says whether the requests pass.

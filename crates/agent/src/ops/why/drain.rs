@@ -2,14 +2,14 @@
 
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
-use crate::model::out_of_service::OutOfService;
-use crate::model::peer::{HostReport, PeerMessage};
-use crate::model::service::Health;
 use crate::problems::reports::drain_reasons;
-use crate::problems::reports::own::can_report;
+use crate::problems::reports::own::{self, can_report};
 use crate::records::View;
 use villein_core::member::Member;
 use villein_core::text::Text;
+use villein_model::out_of_service::OutOfService;
+use villein_model::peer::{HostReport, PeerMessage};
+use villein_model::service::Health;
 use villein_rpc::response::Trace;
 
 /// The `kind` of these entries.
@@ -26,8 +26,8 @@ pub(super) fn question(name: &Text, cx: &Cx<'_>) -> Option<(Member, PeerMessage<
 pub(super) fn traces(name: &Text, answers: &Answers, view: View<'_>, cx: &Cx<'_>) -> Vec<Trace> {
     let Some(member) = cx.node.member(name) else { return Vec::new() };
     let report = match answers.get(name) {
-        _ if **name == *cx.node.name() => HostReport::new(false, view, cx),
-        Some(answer) => HostReport::read(answer).unwrap_or_default(),
+        _ if **name == *cx.node.name() => own::report(false, view, cx),
+        Some(answer) => own::read(answer).unwrap_or_default(),
         None => HostReport::default(),
     };
     let trace = |target: &str, seconds: u64, what: String| Trace {

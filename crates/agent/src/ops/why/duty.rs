@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use super::service::OF_WHOLE_HOST;
 use crate::cx::Cx;
-use crate::limits::WHY_DAY;
-use crate::model::leaders::{Move, Table, Term};
-use crate::model::problem::Code;
-use crate::model::problem::row::Subject;
-use crate::model::remedy;
 use villein_core::text::Text;
+use villein_model::leaders::{Move, Table, Term};
+use villein_model::limits::WHY_DAY;
+use villein_model::problem::Code;
+use villein_model::problem::row::Subject;
+use villein_model::remedy;
 use villein_rpc::response::{Account, Duties, Finding, Status, StatusFault, Trace};
 
 /// The problems that end every lease, although its holder may still be listed.

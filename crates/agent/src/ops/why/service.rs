@@ -4,13 +4,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::io::Clock;
-use crate::limits::HISTORY_SHOWN;
-use crate::model::problem::Code;
-use crate::model::problem::row::Subject;
-use crate::model::service::{Health, Instance, ServiceName, Services, endpoint};
 use crate::records::history::{Change, ChangeKind, History};
 use villein_core::text::Text;
+use villein_model::io::Clock;
+use villein_model::limits::HISTORY_SHOWN;
+use villein_model::problem::Code;
+use villein_model::problem::row::Subject;
+use villein_model::service::{Health, Instance, ServiceName, Services, endpoint};
 use villein_rpc::response::{StatusFault, Trace};
 
 /// The problems of a host that take all its instances out of service, or hide the results of their checks.
@@ -96,10 +96,10 @@ fn kind_of_host_change(what: &ChangeKind) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::service::State;
-    use crate::model::service::provider::tests::provider;
     use crate::records::history::Before;
     use villein_core::time::Instant;
+    use villein_model::service::State;
+    use villein_model::service::testing::provider;
 
     fn reported(label: &str, state: Option<State>) -> ChangeKind {
         ChangeKind::Services(vec![("webmail".to_owned(), state), (label.to_owned(), state)])

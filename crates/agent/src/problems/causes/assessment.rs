@@ -6,16 +6,16 @@ use std::collections::BTreeSet;
 
 use super::explanation::{Explainer, Explanation};
 use crate::cx::Cx;
-use crate::model::alerts::AlertId;
-use crate::model::contact::StaleReason;
-use crate::model::presence::Presence;
-use crate::model::problem::row::Scope;
-use crate::model::problem::{Code, Placed, Problem, causes, kind};
 use crate::problems::cluster::services::Services;
 use crate::problems::reports::gathered::Gathered;
 use crate::problems::{cluster, host, sites, voters};
 use crate::records::View;
 use villein_core::text::Text;
+use villein_model::alerts::AlertId;
+use villein_model::contact::StaleReason;
+use villein_model::presence::Presence;
+use villein_model::problem::row::Scope;
+use villein_model::problem::{Code, Placed, Problem, causes, kind};
 use villein_rpc::response::VoterState;
 
 pub(crate) struct Assessment<'a> {

@@ -5,10 +5,6 @@
 
 use super::maintenance::{Maintenance, PlannedWork};
 use crate::cx::Cx;
-use crate::limits::SERVICE_MISSED;
-use crate::model::problem::row::Maintenance as Rule;
-use crate::model::problem::{Dependency, Problem};
-use crate::model::service::{Health, Instance, ServiceName, endpoint};
 use crate::problems::cluster::services::Services;
 use crate::problems::reports::gathered::Gathered;
 use crate::records::View;
@@ -16,6 +12,10 @@ use crate::records::departures::Departures;
 use crate::records::history::{ChangeKind, History};
 use std::fmt;
 use villein_core::text::Text;
+use villein_model::limits::SERVICE_MISSED;
+use villein_model::problem::row::Maintenance as Rule;
+use villein_model::problem::{Dependency, Problem};
+use villein_model::service::{Health, Instance, ServiceName, endpoint};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Explanation {
@@ -206,9 +206,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::cx::testing::{TestCx, config};
-    use crate::model::problem::row::Scope;
-    use crate::model::problem::tests::{examples, reworded};
+    use crate::cx::testing::TestCx;
+    use villein_config::testing::config;
+    use villein_model::problem::row::Scope;
+    use villein_model::problem::testing::{examples, reworded};
 
     /// Whether each problem is explained on the host `a`, which restarts, and on `b`.
     fn decisions(problems: &[Problem]) -> Vec<[bool; 2]> {

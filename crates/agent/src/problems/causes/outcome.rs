@@ -5,19 +5,19 @@
 
 use super::assessment::Assessment;
 use crate::cx::Cx;
-use crate::limits::REPORT_PROBLEMS;
-use crate::model::alerts::End;
-use crate::model::out_of_service::is_in_maintenance;
-use crate::model::presence::Presence;
-use crate::model::problem::row::{Repair, Scope};
-use crate::model::problem::{Code, Problem};
-use crate::model::service::{Health, State};
 use crate::problems::cluster::jobs;
 use crate::problems::cluster::services::Service;
 use crate::problems::connectivity::may_be_partitioned;
 use crate::problems::reports::gathered::Gathered;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
+use villein_model::alerts::End;
+use villein_model::limits::REPORT_PROBLEMS;
+use villein_model::out_of_service::is_in_maintenance;
+use villein_model::presence::Presence;
+use villein_model::problem::row::{Repair, Scope};
+use villein_model::problem::{Code, Problem};
+use villein_model::service::{Health, State};
 use villein_rpc::response::Duty;
 
 /// What this agent knows of a problem's host.

@@ -1,8 +1,8 @@
 //! Descriptions of announced absences (restart, shutdown), shared by the log, `why` and `doctor`.
 
 use crate::cx::Cx;
-use crate::text::time::span;
 use villein_core::member::{Absence, Status};
+use villein_model::text::time::span;
 
 /// A word for programs, and the rest of a sentence that begins with the name of the member.
 pub(crate) fn describe(absence: Absence) -> (&'static str, &'static str) {

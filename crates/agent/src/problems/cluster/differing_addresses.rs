@@ -5,11 +5,11 @@
 
 use crate::cx::Cx;
 use crate::features::duties::AddressSet;
-use crate::limits::PROBLEM_NAMES;
-use crate::model::problem::{Code, Problem, listed};
-use crate::model::remedy;
 use crate::records::View;
 use villein_core::text::Text;
+use villein_model::limits::PROBLEM_NAMES;
+use villein_model::problem::{Code, Problem, listed};
+use villein_model::remedy;
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let problem = |(duty, sets): (&Text, Vec<AddressSet>)| {

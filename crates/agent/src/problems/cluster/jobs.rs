@@ -1,24 +1,24 @@
 //! Turns the checks of a scheduled job into one problem.
 //!
-//! One instance that passes proves that the [job](crate::model::service::job) has run.
+//! One instance that passes proves that the [job](villein_model::service::job) has run.
 //! Invariant: an instance that keeps failing while another passes stays a problem.
 
 use std::collections::BTreeMap;
 
 use crate::cx::Cx;
-use crate::limits::{JOB_CHECK_EVERY, JOB_DISAGREEMENT, REPORT_PROBLEMS};
-use crate::model::job_check::JobCheck;
-use crate::model::peer::HostReport;
-use crate::model::problem::{Age, Code, Placed, Problem};
-use crate::model::remedy;
-use crate::model::service::{Health, Instance, ServiceName};
 use crate::problems::reports::gathered::Gathered;
 use crate::records::View;
 use crate::records::history::InstanceChanges;
-use crate::text::escape;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::job_check::JobCheck;
+use villein_model::limits::{JOB_CHECK_EVERY, JOB_DISAGREEMENT, REPORT_PROBLEMS};
+use villein_model::peer::HostReport;
+use villein_model::problem::{Age, Code, Placed, Problem};
+use villein_model::remedy;
+use villein_model::service::{Health, Instance, ServiceName};
+use villein_model::text::escape;
 use villein_rpc::response::Holder;
 
 /// What the hosts of one job have in common.

@@ -3,13 +3,13 @@
 use super::absence;
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
-use crate::limits::FLAPPING;
-use crate::model::problem::{Age, Code, Problem};
-use crate::model::remedy;
 use crate::records::View;
-use crate::text::time::span;
 use villein_core::member::{MemberHead, Status};
 use villein_core::time::Duration;
+use villein_model::limits::FLAPPING;
+use villein_model::problem::{Age, Code, Problem};
+use villein_model::remedy;
+use villein_model::text::time::span;
 
 /// The problem that this agent sees with a member: it has failed, or is flapping.
 pub(crate) fn of_member(member: MemberHead<'_>, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {

@@ -16,18 +16,18 @@ use std::collections::BTreeSet;
 use self::members::{of_member, unresponsive};
 use self::services::Services;
 use crate::cx::Cx;
-use crate::limits::CLOCK_DIFFERENCE;
-use crate::model::presence::Presence;
-use crate::model::problem::row::Scope;
-use crate::model::problem::{Acceptance, Code, Placed, Problem};
-use crate::model::remedy;
 use crate::problems::reports::gathered::Gathered;
 use crate::problems::{connectivity, duties, host, instances, keyless, sites, store, voters};
 use crate::records::View;
-use crate::text::time::span;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::limits::CLOCK_DIFFERENCE;
+use villein_model::presence::Presence;
+use villein_model::problem::row::Scope;
+use villein_model::problem::{Acceptance, Code, Placed, Problem};
+use villein_model::remedy;
+use villein_model::text::time::span;
 
 /// All problems, and the services. An agent that cannot know its members knows only its own host.
 pub(crate) fn assess<'a>(

@@ -9,17 +9,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::members::failed;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
-use crate::limits::{OUTAGE_WITNESSES, SERVICE_MISSED};
-use crate::model::outages::{FailedHost, ListDigest, OutageDigest, Outages, Removal};
-use crate::model::peer::PeerMessage;
-use crate::model::presence::Presence;
-use crate::model::problem::{Age, Placed};
 use crate::records::View;
 use crate::records::departures::seconds;
-use crate::text::escape;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{OUTAGE_WITNESSES, SERVICE_MISSED};
+use villein_model::outages::{FailedHost, ListDigest, OutageDigest, Outages, Removal};
+use villein_model::peer::PeerMessage;
+use villein_model::presence::Presence;
+use villein_model::problem::{Age, Placed};
+use villein_model::text::escape;
 
 /// The agents whose lists are fetched.
 #[derive(Debug, Default)]
@@ -157,8 +157,8 @@ impl ReportedOutages {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::peer::{HostReport, trailer};
     use villein_core::wire::native;
+    use villein_model::peer::{HostReport, trailer};
 
     fn with_failed(count: usize) -> OutageDigest {
         let host =
@@ -173,7 +173,10 @@ mod tests {
             if let Some(count) = failed_on(number) {
                 native::append(&with_failed(count), &mut body);
             }
-            assert!(HostReport::read(&Ok(body.clone().into())).is_ok(), "the report reads as before");
+            assert!(
+                crate::problems::reports::own::read(&Ok(body.clone().into())).is_ok(),
+                "the report reads as before"
+            );
             Some((Text::from(number.to_string()), trailer::outage_digest(&body)?))
         };
         Witnesses::among(&(0..5000).filter_map(report).collect::<Vec<_>>(), with_failed(1)).all.len()

@@ -5,12 +5,12 @@
 //! Invariant: only a running member is judged, because a member from the snapshot has no versions yet.
 
 use crate::cx::Cx;
-use crate::model::peer::HostReport;
-use crate::model::presence::Presence;
-use crate::model::problem::{Code, Problem};
-use crate::model::remedy;
 use std::fmt;
 use villein_core::member::{MemberHead, PeerKind};
+use villein_model::peer::HostReport;
+use villein_model::presence::Presence;
+use villein_model::problem::{Code, Problem};
+use villein_model::remedy;
 
 /// The oldest release from which a rolling upgrade is supported.
 const OLDEST: Release = Release { major: 0, minor: 9 };
@@ -56,8 +56,8 @@ pub(crate) fn too_old(member: MemberHead<'_>, report: Option<&HostReport>, cx: &
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Settings;
     use crate::cx::testing::TestCx;
+    use villein_config::Settings;
     use villein_core::member::Versions;
 
     /// The sentence about a member that announces these versions, and reports this release.

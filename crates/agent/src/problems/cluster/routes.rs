@@ -1,10 +1,10 @@
 //! The routes that Traefik drops although their instances are healthy.
 
 use crate::cx::Cx;
-use crate::model::problem::{Code, Problem, listed};
-use crate::model::remedy;
-use crate::model::traefik::{Conflict, ENABLE, Routing};
-use crate::text::escape;
+use villein_model::problem::{Code, Problem, listed};
+use villein_model::remedy;
+use villein_model::text::escape;
+use villein_model::traefik::{Conflict, ENABLE, Routing};
 
 pub(super) fn problems(cx: &Cx<'_>) -> Vec<Problem> {
     if cx.stale_services().is_some() {

@@ -9,16 +9,16 @@ use std::collections::BTreeMap;
 
 use super::outages::ReportedOutages;
 use crate::cx::Cx;
-use crate::model::problem::row::Subject;
-use crate::model::problem::{Age, Code, Dependency, Placed, Problem, listed};
-use crate::model::remedy;
-use crate::model::service::counts::ServiceCount;
-use crate::model::service::retirement::Retirement;
-use crate::model::service::{Health, ServiceName, endpoint};
 use crate::records::View;
-use crate::text::suggest::nearest;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::problem::row::Subject;
+use villein_model::problem::{Age, Code, Dependency, Placed, Problem, listed};
+use villein_model::remedy;
+use villein_model::service::counts::ServiceCount;
+use villein_model::service::retirement::Retirement;
+use villein_model::service::{Health, ServiceName, endpoint};
+use villein_model::text::suggest::nearest;
 
 /// All services that count for this agent, by name.
 pub(crate) struct Services<'a>(pub(crate) BTreeMap<ServiceName, Service<'a>>);

@@ -5,16 +5,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::config::entry::file::Probing;
 use crate::cx::Cx;
 use crate::features::files::Backend;
-use crate::limits::{PROBLEM_BACKENDS, PROBLEM_NAMES};
-use crate::model::problem::{Age, Code, Problem, listed};
-use crate::model::{mysql, remedy};
 use crate::records::View;
 use crate::records::backends::{Failure, is_expected};
-use crate::text::escape;
+use villein_config::entry::file::Probing;
 use villein_core::text::Text;
+use villein_model::limits::{PROBLEM_BACKENDS, PROBLEM_NAMES};
+use villein_model::problem::{Age, Code, Problem, listed};
+use villein_model::text::escape;
+use villein_model::{mysql, remedy};
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut all: Vec<Problem> =

@@ -4,16 +4,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::entry::check::CheckTarget;
 use crate::cx::Cx;
-use crate::io::tls::Validity;
-use crate::limits::{CERTIFICATE_NOTICE, CERTIFICATE_NOTICE_DIVISOR};
-use crate::model::problem::{Age, Code, Problem, Severity};
-use crate::model::remedy;
 use crate::records::View;
-use crate::text::escape;
-use crate::text::time::{span, utc};
+use villein_config::entry::check::CheckTarget;
 use villein_core::time::Duration;
+use villein_model::io::tls::Validity;
+use villein_model::limits::{CERTIFICATE_NOTICE, CERTIFICATE_NOTICE_DIVISOR};
+use villein_model::problem::{Age, Code, Problem, Severity};
+use villein_model::remedy;
+use villein_model::text::escape;
+use villein_model::text::time::{span, utc};
 
 /// What has seen a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,15 +3,15 @@
 //! One host cannot know whether a service is down as a whole, so a failing instance is only a warning. Invariant: what is
 //! drained, shuts down, or is declared with `may_fail` has no problem with its check.
 
-use crate::config::entry::check::CheckTarget;
 use crate::features::health::{CheckOutcome, ExpectedCheck, Report};
-use crate::limits::CHECK_FLAPPING;
-use crate::model::problem::{Age, Code, Problem, listed};
-use crate::model::remedy;
-use crate::model::tags::TAGS_TOO_LONG_REMEDY;
 use std::net::{IpAddr, SocketAddr};
+use villein_config::entry::check::CheckTarget;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::limits::CHECK_FLAPPING;
+use villein_model::problem::{Age, Code, Problem, listed};
+use villein_model::remedy;
+use villein_model::tags::TAGS_TOO_LONG_REMEDY;
 
 /// The problems of the host whose services clients reach at `own`. `jobs` are the labels of its instances that watch a job.
 pub(super) fn problems(health: Report<'_>, own: IpAddr, jobs: &[String], now: Instant) -> Vec<Problem> {
@@ -78,15 +78,15 @@ fn of_check(check: &ExpectedCheck<'_>, jobs: &[String], now: Instant) -> Option<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Settings;
     use crate::cx::testing::{CLIENT, TestCx};
     use crate::features::health::{Health, Input};
     use crate::io::Action;
-    use crate::io::ChildStatus;
-    use crate::model::drain::Drain;
-    use crate::model::problem::Severity;
+    use villein_config::Settings;
     use villein_core::snapshot::Restored;
     use villein_core::time::Duration;
+    use villein_model::drain::Drain;
+    use villein_model::io::ChildStatus;
+    use villein_model::problem::Severity;
 
     const DRAIN: Option<Drain> = Some(Drain { until: None });
 

@@ -2,12 +2,12 @@
 //!
 //! Invariant: it names only keys and paths. A value or an error may quote a secret, and every user may read problems.
 
-use crate::config::reload::Unapplied;
 use crate::cx::Cx;
-use crate::model::problem::{Age, Code, Problem, listed};
-use crate::model::remedy;
 use crate::records::config::{ConfigState, Setback};
+use villein_config::reload::Unapplied;
 use villein_core::text::Text;
+use villein_model::problem::{Age, Code, Problem, listed};
+use villein_model::remedy;
 
 /// An error hides a pending restart, because that restart would fail.
 pub(super) fn problem(state: &ConfigState, cx: &Cx<'_>) -> Option<Problem> {

@@ -2,11 +2,11 @@
 
 use crate::cx::Cx;
 use crate::features::duties::{Report, Unreachable};
-use crate::model::leaders::Move;
-use crate::model::problem::{Code, Problem, listed};
-use crate::model::remedy;
-use crate::text::escape;
 use villein_core::text::Text;
+use villein_model::leaders::Move;
+use villein_model::problem::{Code, Problem, listed};
+use villein_model::remedy;
+use villein_model::text::escape;
 
 pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut all: Vec<Problem> = report.unreachable().map(|found| of_unreachable(found, cx)).collect();

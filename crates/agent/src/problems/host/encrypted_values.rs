@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use crate::cx::Cx;
 use crate::cx::announced_prefixes::{AnnouncedPrefixes, MissingPrefix};
-use crate::limits::UNVERIFIED_KEYS;
-use crate::model::encryption::Fault;
-use crate::model::problem::{Age, Code, Problem};
-use crate::model::remedy::{self, argument};
 use crate::records::View;
-use crate::text::escape;
 use villein_core::text::Text;
+use villein_model::encryption::Fault;
+use villein_model::limits::UNVERIFIED_KEYS;
+use villein_model::problem::{Age, Code, Problem};
+use villein_model::remedy::{self, argument};
+use villein_model::text::escape;
 
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     let mut by_key: BTreeMap<&Text, Problem> = BTreeMap::new();

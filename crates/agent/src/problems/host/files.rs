@@ -2,22 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::entry::file::{FileRule, Source};
 use crate::cx::Cx;
 use crate::features::duties::LeaseState;
 use crate::features::files::{
     Abstention, Doubt, Evidence, FileReport, FileState, HoldReason, ProgramReport, ReloadFault, Wait,
 };
-use crate::limits::{EDIT_REMEMBERED, PROGRAM_GONE, STEP_OVERDUE, VALUE_OUTAGE};
-use crate::model::contact::StaleReason;
-use crate::model::kv::describe;
-use crate::model::problem::{Age, Code, Dependency, Problem, Severity, listed};
-use crate::model::remedy::{self, argument};
 use crate::records::View;
-use crate::text::escape;
+use villein_config::entry::file::{FileRule, Source};
 use villein_core::store::{Link, kv};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::contact::StaleReason;
+use villein_model::kv::describe;
+use villein_model::limits::{EDIT_REMEMBERED, PROGRAM_GONE, STEP_OVERDUE, VALUE_OUTAGE};
+use villein_model::problem::{Age, Code, Dependency, Problem, Severity, listed};
+use villein_model::remedy::{self, argument};
+use villein_model::text::escape;
 
 /// At most one for each file.
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Problem> {

@@ -1,10 +1,10 @@
 //! The problem of a host whose instances leave no room in its list for what else it has to announce.
 
-use crate::model::marker::Marker;
-use crate::model::problem::{Code, Problem, listed};
-use crate::model::remedy;
-use crate::model::service::endpoint::host_limit;
 use villein_core::text::Text;
+use villein_model::marker::Marker;
+use villein_model::problem::{Code, Problem, listed};
+use villein_model::remedy;
+use villein_model::service::endpoint::host_limit;
 
 pub(super) fn problem(left_out: &[Marker]) -> Option<Problem> {
     if left_out.is_empty() {

@@ -16,19 +16,19 @@ use crate::cx::Cx;
 use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::state_file::Failure;
 use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
-use crate::limits::{DRAIN_FORGOTTEN, HANDLER_STILL_RUNNING, PROBLEM_NAMES, STEP_OVERDUE};
-use crate::model::presence::Presence;
-use crate::model::problem::{Age, Code, Problem, Severity, listed};
-use crate::model::remedy::{self, argument};
 use crate::problems::{connectivity, duties, instances, keyless, sites, store, voters};
 use crate::records::View;
 use crate::records::local_state::{OLD_KEY, has_old_key};
-use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::member::{MemberHead, PeerKind};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{DRAIN_FORGOTTEN, HANDLER_STILL_RUNNING, PROBLEM_NAMES, STEP_OVERDUE};
+use villein_model::presence::Presence;
+use villein_model::problem::{Age, Code, Problem, Severity, listed};
+use villein_model::remedy::{self, argument};
+use villein_model::text::escape;
 
 /// All problems of this host.
 pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {

@@ -1,10 +1,10 @@
 //! The problems of generated files that a container has as a mount of its own.
 
 use crate::features::files::Report;
-use crate::io::mounts::{MountGap, MountedCopy};
-use crate::model::problem::{Code, Problem, listed};
-use crate::model::remedy;
 use villein_core::text::Text;
+use villein_model::io::mounts::{MountGap, MountedCopy};
+use villein_model::problem::{Code, Problem, listed};
+use villein_model::remedy;
 
 pub(super) fn problems(files: Report<'_>) -> impl Iterator<Item = Problem> {
     files.mounted().filter_map(|(path, copies)| {

@@ -1,10 +1,10 @@
 //! The problems of TLS listeners whose files cannot be read or used.
 
-use crate::limits::STEP_OVERDUE;
-use crate::model::problem::{Code, Problem};
-use crate::model::remedy;
 use crate::records::tls::{Listener, TlsListeners};
 use villein_core::time::Instant;
+use villein_model::limits::STEP_OVERDUE;
+use villein_model::problem::{Code, Problem};
+use villein_model::remedy;
 
 pub(crate) fn problems(listeners: &TlsListeners, now: Instant) -> impl Iterator<Item = Problem> {
     listeners.iter().filter_map(move |listener| problem(listener, now))

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cx::Cx;
-use crate::limits::REPORT_PROBLEMS;
-use crate::model::problem::{Code, Dependency, Problem, listed};
-use crate::model::remedy;
 use crate::records::View;
-use crate::text::suggest::is_typing_error;
 use villein_core::text::Text;
+use villein_model::limits::REPORT_PROBLEMS;
+use villein_model::problem::{Code, Dependency, Problem, listed};
+use villein_model::remedy;
+use villein_model::text::suggest::is_typing_error;
 
 /// The example templates of releases before 0.8 read this service, and most of their copies never use it.
 const UNUSED_IN_EXAMPLES: &str = "api";

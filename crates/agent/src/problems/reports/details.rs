@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::entry::check::{CheckRule, Method};
 use crate::features::duties::LeaseState;
 use crate::features::files::{FileState, summary};
 use crate::features::health::{CheckOutcome, CheckResult};
 use crate::records::View;
-use crate::text::escape;
-use crate::text::time::time_text;
+use villein_config::entry::check::{CheckRule, Method};
 use villein_core::gotext::duration;
+use villein_model::text::escape;
+use villein_model::text::time::time_text;
 
 /// Lines by the name or path of what they describe.
 pub(crate) type Lines = BTreeMap<String, String>;

@@ -2,11 +2,11 @@
 
 use super::gathered::Gathered;
 use crate::cx::Cx;
-use crate::limits::REPORT_PROBLEMS;
-use crate::model::drain::DrainReason;
-use crate::model::peer::HostReport;
 use crate::records::View;
 use villein_core::text::Text;
+use villein_model::drain::DrainReason;
+use villein_model::limits::REPORT_PROBLEMS;
+use villein_model::peer::HostReport;
 
 const TITLE: &str = "Drain reasons";
 

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::features::duties::Summary;
-use crate::model::peer::HostReport;
 use crate::problems::cluster::outages::ReportedOutages;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::peer::HostReport;
 use villein_rpc::voters::Voters;
 
 /// The answers of all other agents.

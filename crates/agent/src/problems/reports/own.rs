@@ -5,88 +5,83 @@
 use super::details;
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
-use crate::limits::{PROBLEM_TEXT, REPORT_PROBLEMS};
-use crate::model::job_check::JobCheck;
-use crate::model::peer::HostReport;
-use crate::model::presence::Presence;
-use crate::model::problem::row::Scope;
-use crate::model::problem::{Problem, kind};
-use crate::model::service::endpoint::is_id;
-use crate::model::site_result::SiteResult;
-use crate::model::status_items::title;
 use crate::problems::cluster::jobs;
 use crate::problems::cluster::services::Services;
 use crate::problems::{host, sites};
 use crate::records::View;
 use villein_core::member::Member;
+use villein_model::job_check::JobCheck;
+use villein_model::limits::{PROBLEM_TEXT, REPORT_PROBLEMS};
+use villein_model::peer::HostReport;
+use villein_model::presence::Presence;
+use villein_model::problem::row::Scope;
+use villein_model::problem::{Problem, kind};
+use villein_model::service::endpoint::is_id;
+use villein_model::site_result::SiteResult;
+use villein_model::status_items::title;
 
-impl HostReport {
-    /// The report of this host.
-    pub(crate) fn new(has_details: bool, view: View<'_>, cx: &Cx<'_>) -> HostReport {
-        let mut findings = host::problems(view, cx);
-        let has_departures = view.departures.services(cx.clock.now).next().is_some();
-        let may_miss_service =
-            has_departures || view.features.files.report().lost_services().next().is_some();
-        if cx.settings.dynamic.files.iter().any(|rule| may_miss_service || rule.choice.service().is_some()) {
-            findings.extend(Services::new(view, cx).of_own_files());
-        }
-        // An agent that has just started finds its cluster within moments.
-        let is_starting = cx.stale.is_some_and(|reason| !reason.is_fault()) && cx.node.others_live();
-        findings.retain(|finding| !(is_starting && finding.kind() == kind::CONTACT));
+/// The report of this host.
+pub(crate) fn report(has_details: bool, view: View<'_>, cx: &Cx<'_>) -> HostReport {
+    let mut findings = host::problems(view, cx);
+    let has_departures = view.departures.services(cx.clock.now).next().is_some();
+    let may_miss_service = has_departures || view.features.files.report().lost_services().next().is_some();
+    if cx.settings.dynamic.files.iter().any(|rule| may_miss_service || rule.choice.service().is_some()) {
+        findings.extend(Services::new(view, cx).of_own_files());
+    }
+    // An agent that has just started finds its cluster within moments.
+    let is_starting = cx.stale.is_some_and(|reason| !reason.is_fault()) && cx.node.others_live();
+    findings.retain(|finding| !(is_starting && finding.kind() == kind::CONTACT));
 
-        let mut details = super::drain_reasons::details(view);
-        details.extend(sites::results(view, cx).iter().map(SiteResult::encode));
-        details.extend(jobs::own_checks(view, cx).into_iter().map(JobCheck::encode));
-        if has_details {
-            for (title, lines) in [
-                (title::CHECKS, details::checks(view)),
-                (title::SERVICES, details::services(view)),
-                (title::SERVICE_CHECKS, details::service_checks(view)),
-                (title::FILES, details::files(view)),
-                (title::DUTIES, details::duties(view)),
-            ] {
-                details.extend(lines.into_iter().map(|(name, text)| (title.to_owned(), name, text)));
-            }
+    let mut details = super::drain_reasons::details(view);
+    details.extend(sites::results(view, cx).iter().map(SiteResult::encode));
+    details.extend(jobs::own_checks(view, cx).into_iter().map(JobCheck::encode));
+    if has_details {
+        for (title, lines) in [
+            (title::CHECKS, details::checks(view)),
+            (title::SERVICES, details::services(view)),
+            (title::SERVICE_CHECKS, details::service_checks(view)),
+            (title::FILES, details::files(view)),
+            (title::DUTIES, details::duties(view)),
+        ] {
+            details.extend(lines.into_iter().map(|(name, text)| (title.to_owned(), name, text)));
         }
-
-        let accepted = cx.settings.dynamic.accepted_warnings.iter();
-        let drained = drained_for(view, cx);
-        let version = env!("CARGO_PKG_VERSION").to_owned();
-        HostReport {
-            version,
-            unix_seconds: cx.clock.unix_seconds,
-            released_problems: Vec::new(),
-            problems: findings,
-            accepted: accepted.filter(|entry| entry.code.row().scope != Scope::Local).cloned().collect(),
-            uptime_seconds: view.history.uptime(cx.clock.now).map(|time| time.as_secs()),
-            drained,
-            drained_services: drained_services(view, cx),
-            voter: None,
-            details,
-        }
-        .bounded()
     }
 
-    /// Reads the answer of another agent, or says why there is none.
-    pub(crate) fn read(answer: &Result<Box<[u8]>, NoAnswer>) -> Result<HostReport, NoAnswer> {
-        let report =
-            HostReport::decode(answer.as_ref().map_err(NoAnswer::clone)?).ok_or(NoAnswer::Unknown)?;
-        Ok(HostReport { voter: None, ..report }.bounded())
-    }
+    let accepted = cx.settings.dynamic.accepted_warnings.iter();
+    let drained = drained_for(view, cx);
+    let version = env!("CARGO_PKG_VERSION").to_owned();
+    bounded(HostReport {
+        version,
+        unix_seconds: cx.clock.unix_seconds,
+        released_problems: Vec::new(),
+        problems: findings,
+        accepted: accepted.filter(|entry| entry.code.row().scope != Scope::Local).cloned().collect(),
+        uptime_seconds: view.history.uptime(cx.clock.now).map(|time| time.as_secs()),
+        drained,
+        drained_services: drained_services(view, cx),
+        voter: None,
+        details,
+    })
+}
 
-    fn bounded(mut self) -> HostReport {
-        self.problems.sort_by_key(|finding| finding.severity);
-        self.problems.truncate(REPORT_PROBLEMS);
-        self.problems.iter_mut().for_each(Problem::truncate);
+/// Reads the answer of another agent, or says why there is none.
+pub(crate) fn read(answer: &Result<Box<[u8]>, NoAnswer>) -> Result<HostReport, NoAnswer> {
+    let report = HostReport::decode(answer.as_ref().map_err(NoAnswer::clone)?).ok_or(NoAnswer::Unknown)?;
+    Ok(bounded(HostReport { voter: None, ..report }))
+}
 
-        self.drained_services.retain(|(name, _)| name.splitn(2, ':').all(|part| is_id(part.as_bytes())));
-        self.drained_services.truncate(REPORT_PROBLEMS);
-        self.drained_services.shrink_to_fit();
+fn bounded(mut report: HostReport) -> HostReport {
+    report.problems.sort_by_key(|finding| finding.severity);
+    report.problems.truncate(REPORT_PROBLEMS);
+    report.problems.iter_mut().for_each(Problem::truncate);
 
-        self.version.truncate(self.version.floor_char_boundary(PROBLEM_TEXT));
-        self.version.shrink_to_fit();
-        self
-    }
+    report.drained_services.retain(|(name, _)| name.splitn(2, ':').all(|part| is_id(part.as_bytes())));
+    report.drained_services.truncate(REPORT_PROBLEMS);
+    report.drained_services.shrink_to_fit();
+
+    report.version.truncate(report.version.floor_char_boundary(PROBLEM_TEXT));
+    report.version.shrink_to_fit();
+    report
 }
 
 /// Seconds since this host was drained.

@@ -1,19 +1,19 @@
 //! The header of format 1, with the configuration.
 
 use super::convert_all;
-use crate::config::enrollment::Enrollment;
-use crate::config::entry::handler::HandlerSpec;
-use crate::config::{self, HostFacts};
-use crate::io::{Clock, ConfigFile};
 use crate::recording::config::{Value, Values};
 use crate::recording::{Build, Header, RecordedConfig};
 use serde::Deserialize;
 use std::time::Duration;
+use villein_config::enrollment::Enrollment;
+use villein_config::entry::handler::HandlerSpec;
+use villein_config::{self as config, HostFacts};
 use villein_core::crypto::{Key, Keyring};
 use villein_core::member::WireAddr;
 use villein_core::note;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::io::{Clock, ConfigFile};
 
 #[derive(Deserialize)]
 pub(super) struct HeaderV1<'a> {

@@ -6,10 +6,11 @@ use super::parts::{
     ProcessEnv, Review, Signal, Sink, Socket, SyncTarget, TlsOutcome, Validity,
 };
 use crate::cx::ids::FileOwner;
-use crate::io::{self, ChildId, FileContents, FileId, Input, ResolveId, SaveId};
+use crate::io::Input;
 use serde::Deserialize;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
+use villein_model::io::{self, ChildId, FileContents, FileId, ResolveId, SaveId};
 
 /// The inputs that release 0.3 had.
 #[derive(Deserialize)]

@@ -1,11 +1,11 @@
 //! The types within the inputs of format 1.
 
 use super::convert_all;
-use crate::io::{self, mounts, preflight, secret_files, tls};
 use serde::Deserialize;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::mdns;
 use villein_core::text::Text;
+use villein_model::io::{self, mounts, preflight, secret_files, tls};
 
 #[derive(Deserialize)]
 pub(super) enum Socket {
@@ -277,7 +277,7 @@ pub(super) enum SyncTarget {
     Events,
 }
 
-impl From<SyncTarget> for io::SyncTarget {
+impl From<SyncTarget> for crate::io::SyncTarget {
     fn from(stored: SyncTarget) -> Self {
         match stored {
             SyncTarget::Snapshot => Self::Snapshot,

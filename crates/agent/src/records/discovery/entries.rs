@@ -2,14 +2,14 @@
 //!
 //! Invariant: the index of an entry changes only with that entry. One that has never changed costs no memory.
 
-use crate::model::out_of_service::OutOfService;
-use crate::model::service::changes::Change;
-use crate::model::service::check_state::CheckState;
-use crate::model::service::{Instance, State};
-use crate::model::tags::is_reserved;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::text::Text;
+use villein_model::out_of_service::OutOfService;
+use villein_model::service::changes::Change;
+use villein_model::service::check_state::CheckState;
+use villein_model::service::{Instance, State};
+use villein_model::tags::is_reserved;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Debug, Default)]

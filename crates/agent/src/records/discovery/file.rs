@@ -5,8 +5,8 @@
 use super::readers::{Readers, Subscription};
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
-use crate::io::{FileContents, FileId};
 use villein_core::wire::native;
+use villein_model::io::{FileContents, FileId};
 
 /// First bytes of the file. The subscriptions follow in postcard.
 const MAGIC: &[u8] = b"villein readers 1\n";

@@ -6,15 +6,15 @@
 
 use super::entries::Entries;
 use crate::cx::Cx;
-use crate::limits::{INDEX_EMPTY_SERVICES, INDEX_PAUSE_PER_MEMBER};
-use crate::model::service::changes::Change;
-use crate::model::service::check_state::CheckState;
-use crate::model::service::{Instance, Provider};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::limits::{INDEX_EMPTY_SERVICES, INDEX_PAUSE_PER_MEMBER};
+use villein_model::service::changes::Change;
+use villein_model::service::check_state::CheckState;
+use villein_model::service::{Instance, Provider};
 
 /// Indexes per second, and the last second that counts. They stay below 10^14, because Lua prints only 14 digits.
 const PER_SECOND: u64 = 10_000;
@@ -223,8 +223,9 @@ fn capitalised_key(name: &[u8]) -> Option<(Text, Text)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cx::testing::{TestCx, config};
-    use crate::model::service::provider::tests::provider;
+    use crate::cx::testing::TestCx;
+    use villein_config::testing::config;
+    use villein_model::service::testing::provider;
 
     #[test]
     fn index_has_the_name_and_the_services_of_a_host_until_it_is_gone() {

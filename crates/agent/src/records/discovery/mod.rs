@@ -11,8 +11,8 @@ use self::file::ReadersFile;
 use self::index::Index;
 use self::readers::Readers;
 use crate::cx::Cx;
-use crate::io::{FileContents, FileId};
 use crate::records::Input;
+use villein_model::io::{FileContents, FileId};
 
 #[derive(Debug)]
 pub(crate) struct Discovery {

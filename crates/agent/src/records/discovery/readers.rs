@@ -6,12 +6,12 @@
 use super::index::{Index, Topic};
 use crate::cx::Cx;
 use crate::cx::faults::ReaderKind;
-use crate::limits::{DRAIN_READERS, READER_RECENT, READER_RETURN, READER_SLACK, READERS};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{DRAIN_READERS, READER_RECENT, READER_RETURN, READER_SLACK, READERS};
 
 #[derive(Debug, Default)]
 pub(crate) struct Readers {

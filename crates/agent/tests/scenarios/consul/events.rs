@@ -60,7 +60,7 @@ fn events_need_more_than_the_right_to_read_the_catalog() {
     start(&mut cluster, LB, &config, None);
     cluster.pass(SECOND * 5);
 
-    let catalog_socket = villein_agent::io::conn::CATALOG_PEER.to_string();
+    let catalog_socket = villein_model::io::conn::CATALOG_PEER.to_string();
     for (from, token, expected) in [
         (NEAR, "full", [200, 200]),
         (NEAR, "read", [200, 403]),

@@ -1,10 +1,10 @@
 //! The traffic between agents, as a member with the gossip key can read it.
 
 use std::collections::BTreeMap;
-use villein_agent::io::Conn;
 use villein_core::crypto::{Key, Keyring};
 use villein_core::io::StreamId;
 use villein_core::wire::serf::{Codec, Parts, Settings};
+use villein_model::io::Conn;
 use villein_sim::agents::world::Message;
 
 /// The first byte of a compressed message (gossip.md 7).

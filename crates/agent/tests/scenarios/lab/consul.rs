@@ -3,8 +3,9 @@
 use super::cluster::Cluster;
 use serde_json::Value;
 use villein_agent::api::consul::CONSUL_CONN;
-use villein_agent::io::{Conn, ConnEvent, Input};
+use villein_agent::io::Input;
 use villein_core::time::Duration;
+use villein_model::io::{Conn, ConnEvent};
 
 /// Time for which an agent may put off a response that is due.
 const MOMENT: Duration = Duration::from_millis(1);

@@ -10,12 +10,13 @@ mod script;
 use self::cluster::{Cluster, Place, config_of};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
-use villein_agent::config::entry::handler::Handler;
-use villein_agent::config::setup::Setup;
-use villein_agent::config::{Dynamic, File, Settings};
-use villein_agent::io::{Caller, ChildId, ChildStatus, Clock, ConnEvent, Input, Signal};
+use villein_agent::io::Input;
+use villein_config::entry::handler::Handler;
+use villein_config::setup::Setup;
+use villein_config::{File, Settings};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
+use villein_model::io::{Caller, ChildId, ChildStatus, Clock, ConnEvent, Signal};
 use villein_rpc::Request;
 use villein_sim::disk::Disk;
 
@@ -45,9 +46,6 @@ pub(crate) fn config() -> Settings {
 
 /// Changes settings in ways that the struct update syntax cannot.
 pub(crate) trait Configure: Sized {
-    /// Changes some of the settings that a reload replaces.
-    fn with(self, change: impl FnOnce(&mut Dynamic)) -> Self;
-
     /// Adds the generated files, checks, services and duties of this file.
     fn add_entries(&mut self, file: File);
 
@@ -58,11 +56,6 @@ pub(crate) trait Configure: Sized {
 }
 
 impl Configure for Settings {
-    fn with(mut self, change: impl FnOnce(&mut Dynamic)) -> Settings {
-        change(&mut self.dynamic);
-        self
-    }
-
     fn add_entries(&mut self, file: File) {
         let file = File { lease_voters: self.lease_voters.clone(), ..file };
         let parsed = self.reloaded(&file).expect("the entries are valid");

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use villein_agent::io::processes::{Family, Gap, Observation, ProcessId, Reader, Worker};
-use villein_agent::io::{Action, ChildId, ChildStatus, Input, Kill};
+use villein_agent::io::{Action, Input};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::processes::{Family, Gap, Observation, ProcessId, Reader, Worker};
+use villein_model::io::{ChildId, ChildStatus, Kill};
 use villein_sim::agents::world::Message;
 
 pub(crate) const PORT: u16 = 7390;

@@ -10,15 +10,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use villein_agent::io::mounts::FoundMounts;
-use villein_agent::io::preflight::PreflightRequest;
-use villein_agent::io::tls::Validity;
-use villein_agent::io::{
-    Action, ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Input, Kill, Lookup, Outbox, Probe, Process,
-    Program, ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StreamId,
-};
+use villein_agent::io::{Action, Input, Outbox};
 use villein_agent::recording::Scribe;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::mounts::FoundMounts;
+use villein_model::io::preflight::PreflightRequest;
+use villein_model::io::tls::Validity;
+use villein_model::io::{
+    ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Kill, Lookup, Probe, Process, Program, ResolveId, SaveId,
+    ServiceState, Sink, Socket, Spawn, StreamId,
+};
 use villein_sim::agents::world::{Environment, Message, World};
 use villein_sim::network::HostId;
 

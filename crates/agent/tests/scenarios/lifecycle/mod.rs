@@ -6,11 +6,12 @@ mod reload;
 use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::{Lab, config};
 use std::net::SocketAddr;
-use villein_agent::config::Settings;
-use villein_agent::io::{Input, Lookup, Signal, Sink};
+use villein_agent::io::Input;
+use villein_config::Settings;
 use villein_core::note::Level;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
+use villein_model::io::{Lookup, Signal, Sink};
 use villein_rpc::Request;
 use villein_rpc::request::UserEvent;
 
@@ -46,7 +47,7 @@ fn the_banner_shows_what_is_configured() {
     config.profile_name = "wan".to_owned();
     config.runtime_name = "glommio".to_owned();
     config.node.compression = false;
-    config.discover = Some(villein_agent::config::Discover {
+    config.discover = Some(villein_config::Discover {
         cluster: "demo".to_owned(),
         host_name: "vm".to_owned(),
         families: Vec::new(),
@@ -321,7 +322,7 @@ fn sinks_are_flushed_within_a_second_and_a_failure_is_logged_once() {
 #[test]
 fn a_json_log_is_alone_on_standard_output() {
     let mut config = config();
-    config.log_format = villein_agent::config::LogFormat::Json;
+    config.log_format = villein_config::LogFormat::Json;
     let mut lab = Lab::new(config);
     lab.signal(Signal::Terminate);
     assert!(

@@ -4,10 +4,11 @@ use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::{Lab, config};
 use std::borrow::Cow;
 use std::net::SocketAddr;
-use villein_agent::config::{ServiceManager, Settings};
-use villein_agent::io::{ConfigFile, Input, ServiceState, Signal, Socket};
+use villein_agent::io::Input;
+use villein_config::{ServiceManager, Settings};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
+use villein_model::io::{ConfigFile, ServiceState, Signal, Socket};
 use villein_rpc::Request;
 
 const WATCHDOG: Duration = Duration::from_secs(10);

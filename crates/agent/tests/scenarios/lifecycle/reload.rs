@@ -1,11 +1,12 @@
 //! SIGHUP: the agent reads its configuration again.
 
 use crate::lab::{Lab, config, contains};
-use villein_agent::config::setup::Setup;
-use villein_agent::config::{File, Sources, values};
-use villein_agent::io::{ChildStatus, ConfigFile, Input, Signal, Spawn};
+use villein_agent::io::Input;
+use villein_config::setup::Setup;
+use villein_config::{File, Sources, values};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::io::{ChildStatus, ConfigFile, Signal, Spawn};
 use villein_rpc::Request;
 use villein_rpc::request::{Query, TagChange, UserEvent};
 use villein_rpc::response::TextMap;

@@ -4,7 +4,7 @@ use super::Site;
 use crate::lab::proxy::Proxy;
 use crate::voters::{assert_has, seconds};
 use serde_json::json;
-use villein_agent::io::processes::Gap;
+use villein_model::io::processes::Gap;
 
 fn site() -> Site {
     Site::with(&json!({}), Proxy { running: Some(String::new()), is_visible: true, ..Proxy::default() })

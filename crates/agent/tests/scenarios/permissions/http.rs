@@ -7,7 +7,8 @@ use crate::voters::initialized;
 use regex::Regex;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use villein_agent::io::{Conn, ConnEvent, Input};
+use villein_agent::io::Input;
+use villein_model::io::{Conn, ConnEvent};
 
 const NATIVE_SOURCE: &str = include_str!("../../../src/api/http/routes.rs");
 const CONSUL_SOURCE: &str = include_str!("../../../src/api/consul/routes.rs");

@@ -192,7 +192,7 @@ fn the_time_of_a_drain_outlives_the_agent() {
     let mut cluster = Cluster::new([]);
     cluster.pass(Duration::from_hours(80));
     cluster.add(config(), Snapshot::parse(before.hosts[0].snapshot.bytes(), false));
-    cluster.give(0, Input::ProcessEnv(villein_agent::io::ProcessEnv::default()));
+    cluster.give(0, Input::ProcessEnv(villein_model::io::ProcessEnv::default()));
     cluster.begin(0);
     assert!(
         summary(&status(&mut cluster, ""), |title| title == "Out of service")

@@ -2,12 +2,13 @@
 
 use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::{Configure, handlers};
-use villein_agent::config::raw::{RawCheck, RawDuty, RawFile, RawService};
-use villein_agent::config::{File, Settings};
-use villein_agent::io::{ChildStatus, ConfigFile, Input, Printed, Service, Signal};
+use villein_agent::io::Input;
+use villein_config::raw::{RawCheck, RawDuty, RawFile, RawService};
+use villein_config::{File, Settings};
 use villein_core::crypto::{Key, Keyring};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
+use villein_model::io::{ChildStatus, ConfigFile, Printed, Service, Signal};
 use villein_rpc::Request;
 use villein_rpc::request::{
     self, Ability, Drain, DrainService, ForceLeave, Lock, LockState, TagChange, UserEvent,

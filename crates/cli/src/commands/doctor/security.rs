@@ -4,13 +4,14 @@
 
 use std::collections::HashMap;
 use std::io::Write;
+use villein_client::{Failure, Outcome, connect, failed};
 use villein_rpc::request::Doctor;
 use villein_rpc::response::refusal::UNSUPPORTED_COMMAND;
 use villein_rpc::response::{Finding, NOT_EXAMINED};
 use villein_rpc::{Request, RpcError};
 
 use crate::args::AskArgs;
-use crate::commands::{Failure, Format, Outcome, connect, failed, output_format};
+use crate::commands::{Format, output_format};
 use crate::terminal::Terminal;
 
 /// Exit status if nothing was found, but not everything was examined.

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use villein_agent::client::exec::{Action, Dispatcher, HostResult, Input};
+use villein_client::{Failure, Outcome, failed, warn};
 use villein_core::time::Instant;
 use villein_rpc::request::{Exec, ExecProof};
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Client, Record, Request, Text};
 
-use super::super::{Failure, Outcome, failed, warn};
 use super::results::{Printed, Printer};
 use super::signer::{Event, Signer};
 use super::ssh_agent;

@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::SigningKey;
-use villein_agent::model::ssh::{KEY_TYPE, PublicKey, Reader};
-use villein_agent::text::secrets::hide_key_as_path;
-use villein_agent::text::{encoding, escape};
+use villein_client::warn;
 use villein_host::fs::path::open_input;
+use villein_model::ssh::{KEY_TYPE, PublicKey, Reader};
+use villein_model::text::secrets::hide_key_as_path;
+use villein_model::text::{encoding, escape};
 use villein_rpc::system::os_words;
 
-use super::super::warn;
 use super::signer::Key;
 use super::ssh_agent::SshAgent;
 
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
-    use villein_agent::model::ssh::strings;
+    use villein_model::ssh::strings;
 
     fn blob(key: &SigningKey, kind: &[u8], cipher: &[u8]) -> Vec<u8> {
         let public = key.verifying_key().to_bytes();

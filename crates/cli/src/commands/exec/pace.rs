@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use villein_agent::client::exec::Pace;
+use villein_client::Failure;
 
-use super::super::Failure;
 use crate::args::ExecArgs;
 
 /// The pace for this many hosts, of which `most` can run the command at once.

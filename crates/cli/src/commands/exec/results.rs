@@ -9,9 +9,9 @@ use std::time::Duration;
 use serde::Serialize;
 use villein_agent::client::exec::{Targets, natural_order};
 use villein_agent::cx::child::timeout::failure;
-use villein_agent::io::ChildStatus;
-use villein_agent::text::escape;
 use villein_core::gotext::duration;
+use villein_model::io::ChildStatus;
+use villein_model::text::escape;
 use villein_rpc::Text;
 use villein_rpc::response::ExecEnd;
 

@@ -15,7 +15,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::{Signer as _, SigningKey};
 use villein_agent::client::exec::{Proof, Selector, Statement, hash};
-use villein_agent::model::ssh::{PublicKey, Signature};
+use villein_model::ssh::{PublicKey, Signature};
 use villein_rpc::Text;
 use villein_rpc::request::Exec;
 

@@ -7,9 +7,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use villein_agent::model::ssh::agent::{Reply, list_request, sign_request};
-use villein_agent::model::ssh::{PublicKey, Signature};
-use villein_agent::text::escape;
+use villein_model::ssh::agent::{Reply, list_request, sign_request};
+use villein_model::ssh::{PublicKey, Signature};
+use villein_model::text::escape;
 use villein_rpc::system::os_words;
 
 /// The lifetime of a nonce (exec.md 1). No host would accept a later signature.
@@ -123,7 +123,7 @@ impl SshAgent {
 mod tests {
     use super::*;
     use std::net::Shutdown;
-    use villein_agent::model::ssh::{KEY_TYPE, strings};
+    use villein_model::ssh::{KEY_TYPE, strings};
 
     #[test]
     fn bad_reply_yields_no_signature() {

@@ -1,17 +1,18 @@
 //! Finds the members that the flags of `exec` select.
 
 use villein_agent::client::exec::{Selector, Targets, hosts_of};
-use villein_agent::config::lint::command::quoted;
-use villein_agent::config::lint::expression::{glob, meant};
-use villein_agent::model::service::host_of;
+use villein_client::Failure;
+use villein_config::lint::command::quoted;
+use villein_config::lint::expression::{glob, meant};
 use villein_core::expression::{Allowance, Extent};
 use villein_core::gotext::quote;
 use villein_core::limits::QUERY_EXPRESSIONS_TEXT;
+use villein_model::service::host_of;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
 
 use super::super::suggest::proposal;
-use super::super::{Failure, tag_map, unknown_member};
+use super::super::{tag_map, unknown_member};
 use crate::args::ExecArgs;
 
 /// Selects the target members. Any error in a filter aborts, because the wrong hosts would run the command.

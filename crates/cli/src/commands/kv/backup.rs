@@ -7,15 +7,15 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 use serde_json::ser::{PrettyFormatter, Serializer};
-use villein_agent::model::kv::{describe, from_base64};
-use villein_agent::text::{encoding, escape};
+use villein_client::{Failure, Outcome};
 use villein_core::store::kv::{Change, Entry, Op, Verb, limits};
 use villein_core::text::Text;
+use villein_model::kv::{describe, from_base64};
+use villein_model::text::{encoding, escape};
 use villein_rpc::kv::{KvEntry, KvOp};
 use villein_store::{Salvage, Unreadable, salvage};
 
 use super::{read_source, refused};
-use crate::commands::{Failure, Outcome};
 
 /// Bytes of a file: a full store in base64, with room to spare.
 const FILE: usize = 2 * limits::BYTES;

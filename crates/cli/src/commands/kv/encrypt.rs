@@ -5,13 +5,14 @@
 
 use std::io::Write;
 
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, connect_for_keys, warn};
+use villein_model::text::escape;
 use villein_rpc::kv::{KvOp, KvReply, KvRequest, code, mode};
 use villein_rpc::{Client, RpcError, Text};
 
 use super::{call, check, checked, refused, send, transaction};
 use crate::args::KvArgs;
-use crate::commands::{Failure, Outcome, connect_for_keys, for_stderr, warn};
+use crate::commands::for_stderr;
 
 /// Attempts for a key that others change at the same time.
 const ATTEMPTS: usize = 20;

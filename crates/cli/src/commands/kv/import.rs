@@ -6,16 +6,17 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use villein_agent::model::encryption::OVERHEAD;
-use villein_agent::model::problem::listed;
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, connect_for_keys, warn};
 use villein_core::store::kv::limits;
+use villein_model::encryption::OVERHEAD;
+use villein_model::problem::listed;
+use villein_model::text::escape;
 use villein_rpc::kv::{KvEntry, KvOp, KvRequest, mode};
 use villein_rpc::{Client, Text};
 
 use super::{backup, call, check, no_match, transaction};
 use crate::args::KvArgs;
-use crate::commands::{Failure, Outcome, connect_for_keys, for_stderr, warn};
+use crate::commands::for_stderr;
 
 pub(super) fn run(source: &[u8], args: &KvArgs, out: &mut impl Write) -> Outcome {
     // Of two records with one key, the last counts.

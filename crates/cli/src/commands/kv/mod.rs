@@ -13,17 +13,16 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
-use villein_agent::model::kv::cleaned;
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, connect_for_keys, connect_quietly, failed, warn};
 use villein_core::store::kv::limits;
 use villein_host::fs::path::open_input;
+use villein_model::kv::cleaned;
+use villein_model::text::escape;
 use villein_rpc::kv::{self, KvEntry, KvOp, KvReply, KvRequest, code, mode};
 use villein_rpc::system::os_words;
 use villein_rpc::{Client, RpcError, Text};
 
-use super::{
-    Failure, Format, Outcome, connect_for_keys, connect_quietly, failed, for_stderr, output_format, warn,
-};
+use super::{Format, for_stderr, output_format};
 use crate::args::KvArgs;
 
 /// Exit status if there is no such key, or `-cas` does not match.

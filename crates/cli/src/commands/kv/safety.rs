@@ -2,14 +2,14 @@
 //!
 //! Invariant: each refusal names the way to do it on purpose.
 
-use villein_agent::model::problem::listed;
-use villein_agent::text::escape;
+use villein_client::Outcome;
+use villein_model::problem::listed;
+use villein_model::text::escape;
 use villein_rpc::Text;
 use villein_rpc::kv::KvRequest;
 
 use super::{ask, refused};
 use crate::args::KvArgs;
-use crate::commands::Outcome;
 
 /// Refuses to delete all keys, as `"$UNSET/"` would, or the keys of `shopping/` together with those of `shop`.
 pub(super) fn check_prefix(prefix: &Text, args: &KvArgs) -> Outcome {

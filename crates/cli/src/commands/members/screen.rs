@@ -4,17 +4,17 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
-use villein_agent::model::out_of_service::{self, OutOfService};
 
 use unicode_width::UnicodeWidthStr;
-use villein_agent::render::members;
-use villein_agent::text::escape;
-use villein_agent::text::time::span;
+use villein_client::{OwnerCheck, connect_quietly_with};
+use villein_model::out_of_service::{self, OutOfService};
+use villein_model::render::members;
+use villein_model::text::escape;
+use villein_model::text::time::span;
 use villein_rpc::Text;
 use villein_rpc::response::Member;
 
 use crate::args::RpcArgs;
-use crate::commands::{OwnerCheck, connect_quietly_with};
 use crate::output;
 use crate::terminal::{Colour, Terminal, cut};
 
@@ -80,7 +80,7 @@ impl Screen {
             (member.status.to_string(), colour),
         ];
         if !self.is_classic {
-            tags.remove(villein_agent::model::service::SERVICES.as_bytes());
+            tags.remove(villein_model::service::SERVICES.as_bytes());
             let out = match OutOfService::of(&member.tags) {
                 Some(_) if member.status != "alive" => None,
                 Some(out) if out.is_drained() => Some("drained".to_owned()),

@@ -6,17 +6,15 @@ use std::io::Write;
 use std::thread;
 use std::time::Duration;
 
-use villein_agent::text::time::time_text;
+use villein_client::{Failure, Outcome, OwnerCheck, connect_as_serf, connect_quietly_with};
+use villein_model::text::time::time_text;
 use villein_rpc::Client;
 use villein_rpc::request::MemberFilter;
 use villein_rpc::response::Listing;
 
 use super::screen::Screen;
 use crate::args::MembersArgs;
-use crate::commands::{
-    Failure, Format, Outcome, OwnerCheck, connect_as_serf, connect_quietly_with, output_format, print_line,
-    tag_filter,
-};
+use crate::commands::{Format, output_format, print_line, tag_filter};
 use crate::terminal::Terminal;
 
 /// Polling interval.

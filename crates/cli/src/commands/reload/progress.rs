@@ -2,10 +2,10 @@
 //!
 //! Invariant: it says that nothing was changed only for a dry run, or if the agent has refused the request.
 
-use crate::commands::{Failure, error_text, warn};
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
-use villein_agent::text::escape;
+use villein_client::{Failure, error_text, warn};
+use villein_model::text::escape;
 use villein_rpc::RpcError;
 use villein_rpc::reload::Progress;
 

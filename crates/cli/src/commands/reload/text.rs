@@ -4,7 +4,7 @@
 
 use super::{Verdict, diff};
 use std::io::{self, Write};
-use villein_agent::text::escape;
+use villein_model::text::escape;
 use villein_rpc::Text;
 use villein_rpc::reload::{Change, CheckRun, FileChange, Harm, ReloadReport, SettingChange, state};
 

@@ -3,10 +3,11 @@
 //! The entry in `files` chooses them, not the template, so such a preview would mislead.
 
 use crate::args::RenderArgs;
-use crate::commands::{connect_quietly, for_stderr, warn};
+use crate::commands::for_stderr;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
+use villein_client::{connect_quietly, warn};
 use villein_rpc::Request;
 use villein_rpc::config::Configuration;
 

@@ -2,8 +2,8 @@
 //!
 //! Invariant: only a site that answers at its address has `answers` right after its name, because scripts search for that.
 
-use villein_agent::model::problem::listed;
-use villein_agent::model::status_items::title;
+use villein_model::problem::listed;
+use villein_model::status_items::title;
 use villein_rpc::Text;
 use villein_rpc::response::{HostHealth, SiteStatus, Status, StatusItem, StatusList, site_health};
 

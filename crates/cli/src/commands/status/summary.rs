@@ -5,8 +5,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use villein_agent::model::problem::listed;
-use villein_agent::model::status_items::service_counts;
+use villein_model::problem::listed;
+use villein_model::status_items::service_counts;
 use villein_rpc::Text;
 use villein_rpc::response::{StatusFault, StatusItem};
 

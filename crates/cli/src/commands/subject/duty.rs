@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use villein_agent::model::problem::listed;
 use villein_agent::ops::why::{DUTY_STATUS, duty_problems, names_duty};
-use villein_agent::text::escape;
-use villein_agent::text::time::span;
+use villein_model::problem::listed;
+use villein_model::text::escape;
+use villein_model::text::time::span;
 use villein_rpc::response::{Account, Duties, Duty, DutyAddresses, Status, StatusFault, StatusItem, Trace};
 use villein_rpc::{Client, RpcError, Text};
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use villein_agent::model::problem::listed;
-use villein_agent::text::escape;
-use villein_agent::text::time::span;
 use villein_core::gotext::duration;
+use villein_model::problem::listed;
+use villein_model::text::escape;
+use villein_model::text::time::span;
 use villein_rpc::Text;
 use villein_rpc::voters::{VoterInfo, Voters, VotersChanged};
 

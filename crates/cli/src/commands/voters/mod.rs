@@ -14,16 +14,14 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use villein_agent::model::join_token::JoinToken;
-use villein_agent::render;
-use villein_agent::text::escape;
+use villein_client::{Failure, Outcome, connect, connect_without_secrets, failed, margin, warn};
+use villein_model::join_token::JoinToken;
+use villein_model::render;
+use villein_model::text::escape;
 use villein_rpc::voters::{ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, intent};
 use villein_rpc::{Client, Request, RpcError, Text};
 
-use super::{
-    Failure, Format, Outcome, connect, connect_without_secrets, enrollment, failed, margin, output_format,
-    succeed, token, warn,
-};
+use super::{Format, enrollment, output_format, succeed, token};
 use crate::args::{InitArgs, VotersArgs};
 
 const POLL: Duration = Duration::from_millis(200);

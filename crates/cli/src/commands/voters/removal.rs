@@ -3,11 +3,11 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use villein_client::{is_current, warn};
 use villein_rpc::voters::{VoterInfo, Voters};
 use villein_rpc::{Client, Text};
 
 use super::{PATIENCE, POLL, fetch, listing};
-use crate::commands::{is_current, warn};
 
 /// Time in which an election ends, and in which the leader has acted on a removal.
 const REACTION: Duration = Duration::from_secs(8);

@@ -1,6 +1,6 @@
 //! The addresses of an agent's web UI, for the output of `init`.
 
-use villein_agent::text::escape;
+use villein_model::text::escape;
 use villein_rpc::config::Configuration;
 use villein_rpc::{Client, Request};
 

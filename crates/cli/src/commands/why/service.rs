@@ -5,20 +5,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use villein_agent::model::drain::DrainReason;
-use villein_agent::model::problem::listed;
-use villein_agent::model::service::{Health, Instance, is_name};
-use villein_agent::model::status_items::{InstanceLine, OutOfServiceLine, title};
 use villein_agent::ops::status::problems_json;
 use villein_agent::ops::why::service_problems;
-use villein_agent::render::instances::{self, Reasons};
-use villein_agent::text::escape;
+use villein_client::catalog::Catalog;
+use villein_client::warn;
+use villein_model::drain::DrainReason;
+use villein_model::problem::listed;
+use villein_model::render::instances::{self, Reasons};
+use villein_model::service::{Health, Instance, is_name};
+use villein_model::status_items::{InstanceLine, OutOfServiceLine, title};
+use villein_model::text::escape;
 use villein_rpc::response::{Account, Status, StatusFault, StatusItem, Trace};
 use villein_rpc::{Client, RpcError, Text};
 
 use super::{sections, trace_json};
-use crate::commands::catalog::Catalog;
-use crate::commands::{members, services, warn};
+use crate::commands::{members, services};
 use crate::terminal::Terminal;
 
 /// Hosts that are asked for the results of their checks. Each one costs a request.

@@ -55,13 +55,13 @@ const RUNS: [(&str, &str, &[&str], &[&str]); 21] = [
 ];
 
 pub(crate) fn program() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_villein"));
+    let mut command = Command::new(crate::support::binary());
     command.env_remove("SERF_RPC_ADDR");
     command
 }
 
 pub(crate) fn input(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/inputs").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../cli/tests/inputs").join(name)
 }
 
 /// Where a test has its copy of a file.

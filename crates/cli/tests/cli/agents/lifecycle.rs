@@ -18,7 +18,7 @@ agent_tests! {
 pub(crate) const FREE: [&str; 3] = ["-node=alpha", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0"];
 
 pub(crate) fn agent(flags: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_villein"));
+    let mut command = Command::new(crate::support::binary());
     command.arg("agent").args(flags);
     command
 }

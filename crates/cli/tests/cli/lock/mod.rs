@@ -13,7 +13,7 @@ use std::io::Write;
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_agent::features::duties::guard::{GUARD, GuardSpec, ORDER};
+use villein_config::guard::{GUARD, GuardSpec, ORDER};
 
 fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     let begin = Instant::now();

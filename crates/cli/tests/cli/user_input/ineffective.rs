@@ -4,10 +4,10 @@ use super::{Agent, PROGRAM, WorkDir, eventually, run};
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use villein_agent::config::File;
-use villein_agent::config::decoder::decode;
-use villein_agent::config::diagnostic::Severity;
-use villein_agent::config::lint::effect;
+use villein_config::File;
+use villein_config::decoder::decode;
+use villein_config::diagnostic::Severity;
+use villein_config::lint::effect;
 use villein_host::preflight::validate::diagnose;
 
 const BASE: &str = r#"{"node_name": "here", "bind": "127.45.2.1:0", "rpc_addr": "127.45.2.1:0", "leave_on_terminate": true}"#;

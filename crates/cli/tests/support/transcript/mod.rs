@@ -75,8 +75,7 @@ impl Shell {
         std::fs::create_dir_all(&bin).expect("the directory is writable");
         let link = bin.join("serf");
         if !link.exists() {
-            std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_villein"), link)
-                .expect("the directory is writable");
+            std::os::unix::fs::symlink(crate::support::binary(), link).expect("the directory is writable");
         }
         let wrapper = wrapper.iter().map(|&word| word.to_owned()).collect();
         Shell { wrapper, variables: Vec::new(), runtime: None, dir: dir.to_owned() }
@@ -326,7 +325,7 @@ impl Replay {
 }
 
 fn read(name: &str) -> Option<String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/{name}.txt"));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../cli/tests/golden/{name}.txt"));
     std::fs::read_to_string(path).ok()
 }
 

@@ -18,8 +18,8 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Instant;
 use std::{io, iter, thread};
-use villein_agent::model::floating::neighbour::{Frame, Mac};
-use villein_agent::model::floating::{
+use villein_model::floating::neighbour::{Frame, Mac};
+use villein_model::floating::{
     Address, AddressGroup, KernelEvent, KernelRequest, KernelRoute, NetworkState, Prefix, Route, RouteKey,
 };
 

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSliceMut};
 use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
-use villein_agent::model::floating::neighbour::{self, Frame, Mac};
+use villein_model::floating::neighbour::{self, Frame, Mac};
 
 /// A packet whose sender uses a watched address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,7 +4,7 @@ use crate::net::netlink::codec::{Request, attribute, family, octets};
 use crate::net::netlink::link_request;
 use crate::net::netlink::records::{IFLA_INET_CONF, PROMOTE_SECONDARIES, ROUTE_PROTOCOL};
 use nix::libc;
-use villein_agent::model::floating::{Address, MAIN_TABLE, Prefix, Route, RouteKey};
+use villein_model::floating::{Address, MAIN_TABLE, Prefix, Route, RouteKey};
 
 const LOOPBACK: u32 = 1;
 const RTA_EXPIRES: u16 = 23;

@@ -20,7 +20,7 @@ use nix::sys::socket::{
 use socket2::SockRef;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::{fmt, io};
-use villein_agent::model::floating::KernelRoute;
+use villein_model::floating::KernelRoute;
 
 const NLMSGERR_ATTR_MSG: u16 = 1;
 

@@ -2,8 +2,8 @@
 
 use super::codec::{find, ip, text, u16_at, u32_at};
 use nix::libc;
-use villein_agent::model::floating::neighbour::Mac;
-use villein_agent::model::floating::{KernelAddress, KernelRoute, Link, Prefix, RouteKey};
+use villein_model::floating::neighbour::Mac;
+use villein_model::floating::{KernelAddress, KernelRoute, Link, Prefix, RouteKey};
 
 /// Marks the routes that guards add. `/etc/iproute2/rt_protos` assigns this number to no other program.
 pub(crate) const ROUTE_PROTOCOL: u8 = 86;

@@ -4,8 +4,8 @@ use std::future::Ready;
 use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use villein_agent::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::io::tls::{TlsFiles, TlsOutcome, Validity};
+use villein_config::diagnostic::{Diagnostic, Severity};
+use villein_model::io::tls::{TlsFiles, TlsOutcome, Validity};
 
 const NO_TLS: &str = "this build has no TLS: enable the feature 'tls'";
 

@@ -24,7 +24,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{io, thread};
-use villein_agent::io::tls::{TlsFiles, TlsOutcome, Validity};
+use villein_model::io::tls::{TlsFiles, TlsOutcome, Validity};
 
 /// TLS for one address.
 #[derive(Debug)]

@@ -12,9 +12,9 @@ use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, Error, RootCertStore};
 use std::path::Path;
 use std::sync::Arc;
-use villein_agent::config::diagnostic::{Diagnostic, Severity};
-use villein_agent::io::tls::TlsFiles;
-use villein_agent::text::encoding;
+use villein_config::diagnostic::{Diagnostic, Severity};
+use villein_model::io::tls::TlsFiles;
+use villein_model::text::encoding;
 
 /// The authorities of client certificates.
 #[derive(Debug)]

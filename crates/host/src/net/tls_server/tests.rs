@@ -16,7 +16,7 @@ use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-use villein_agent::config::diagnostic::Severity;
+use villein_config::diagnostic::Severity;
 
 /// Each party is a number, from which its name and its Ed25519 key follow.
 const AUTHORITY: u8 = 1;

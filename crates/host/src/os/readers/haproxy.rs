@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use villein_agent::io::processes::Gap;
+use villein_model::io::processes::Gap;
 
 /// Whether it is a master, or runs without one.
 pub(super) fn is_top(process: &Candidate, all: &[Candidate]) -> bool {

@@ -12,7 +12,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Instant;
-use villein_agent::io::processes::{Family, Gap, ProcessId};
+use villein_model::io::processes::{Family, Gap, ProcessId};
 
 /// The result of one search through a configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::time::Instant;
-use villein_agent::io::processes::{Gap, ProcessId};
+use villein_model::io::processes::{Gap, ProcessId};
 
 /// Linux chooses ports from here on for sockets that only send, such as those for syslog and DNS.
 const FIRST_EPHEMERAL_PORT: u16 = 32_768;

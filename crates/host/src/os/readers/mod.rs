@@ -21,7 +21,7 @@ use procfs::Signals;
 use std::collections::BTreeSet;
 use std::time::Instant;
 use table::{Candidate, Table};
-use villein_agent::io::processes::{Family, Gap, Observation, ProcessId, Reader, Worker};
+use villein_model::io::processes::{Family, Gap, Observation, ProcessId, Reader, Worker};
 
 /// Remembers between looks what is costly to find out, for as long as the processes live.
 #[derive(Debug, Default)]

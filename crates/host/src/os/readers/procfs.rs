@@ -9,7 +9,7 @@ use rustix::io::Errno;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::PathBuf;
-use villein_agent::io::processes::{Gap, ProcessId};
+use villein_model::io::processes::{Gap, ProcessId};
 
 pub(super) fn path(id: ProcessId, name: &str) -> String {
     format!("/proc/{}/{name}", id.pid)

@@ -13,7 +13,7 @@ use std::io::{self, Read};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use villein_agent::io::processes::{Gap, ProcessId};
+use villein_model::io::processes::{Gap, ProcessId};
 
 /// A descriptor that only names a file. Opening it has no effect on a pipe or a device.
 const HANDLE: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);

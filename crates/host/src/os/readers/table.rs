@@ -12,7 +12,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::DirEntryExt;
 use std::time::Duration;
 use std::{fs, io};
-use villein_agent::io::processes::{Family, Gap, ProcessId};
+use villein_model::io::processes::{Family, Gap, ProcessId};
 
 /// The beginnings of the programs' names.
 const NAMES: [(&str, Family); 4] = [

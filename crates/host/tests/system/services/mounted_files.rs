@@ -3,8 +3,8 @@
 use super::{Running, can_run, wait_for};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use villein_agent::io::{Contents, FileOp};
 use villein_host::fs::file_ops::work_on;
+use villein_model::io::{Contents, FileOp};
 
 #[test]
 fn only_a_mounted_file_keeps_its_inode() {

@@ -10,8 +10,8 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::ffi::OsStrExt;
 use tempfile::TempDir;
-use villein_agent::io::processes::{Family, Gap, Observation, ProcessId, Reader};
 use villein_host::os::readers::Observer;
+use villein_model::io::processes::{Family, Gap, Observation, ProcessId, Reader};
 
 const PORT: u16 = 18_080;
 

@@ -4,9 +4,9 @@ use crate::skip;
 use nix::unistd::{Uid, User, setfsuid};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread;
-use villein_agent::io::Caller;
 use villein_host::children::program::run_to_end;
 use villein_host::net::peer_uid::{Callers, UNMAPPED, listed};
+use villein_model::io::Caller;
 
 #[test]
 fn program_of_other_user_drops_privileges() {

@@ -8,8 +8,9 @@ use super::{REUNION, Trial, Verdict};
 use crate::agents::plan::{Operation, Scope};
 use crate::network::HostId;
 use serde_json::json;
-use villein_agent::io::{Input, Signal};
+use villein_agent::io::Input;
 use villein_core::time::Duration;
+use villein_model::io::Signal;
 
 /// Time after which the offer of a live and silent host has expired (elections.md 5).
 const OFFER_EXPIRY: Duration = Duration::from_secs(31);

@@ -17,15 +17,14 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::Path;
 use villein_agent::Agent;
-use villein_agent::config::{self, HostFacts, Sources};
-use villein_agent::io::preflight::{Preflight, Review, ReviewRequest};
-use villein_agent::io::probe::UrlProbe;
-use villein_agent::io::processes::{Gap, Observation};
-use villein_agent::io::{
-    Action, ChildId, ChildStatus, ConfigFile, Conn, FileContents, FileOp, Input, ProcessEnv, Spawn,
-};
+use villein_agent::io::{Action, Input};
+use villein_config::{self as config, HostFacts, Sources};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::preflight::{Preflight, Review, ReviewRequest};
+use villein_model::io::probe::UrlProbe;
+use villein_model::io::processes::{Gap, Observation};
+use villein_model::io::{ChildId, ChildStatus, ConfigFile, Conn, FileContents, FileOp, ProcessEnv, Spawn};
 
 pub(super) const HOST: HostId = HostId(0);
 

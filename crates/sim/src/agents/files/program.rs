@@ -7,8 +7,8 @@
 use super::contents::{Contents, Disk, Effect};
 use super::schedules::Fault;
 use std::collections::BTreeMap;
-use villein_agent::io::processes::{self, Family, Observation, ProcessId, Reader};
 use villein_core::time::{Duration, Instant, earliest};
+use villein_model::io::processes::{self, Family, Observation, ProcessId, Reader};
 
 const USUAL_LOAD: Duration = Duration::from_millis(200);
 

@@ -7,8 +7,8 @@ use crate::agents::site::machine::SNAPSHOT;
 use clap::ValueEnum;
 use serde_json::{Value, json};
 use std::fmt::{self, Write as _};
-use villein_agent::io::ConfigFile;
-use villein_agent::io::processes::Family;
+use villein_model::io::ConfigFile;
+use villein_model::io::processes::Family;
 
 /// The services that every template lists. The last one is never drained, so no file becomes empty.
 pub(super) const SERVICES: [&str; 5] = ["web", "api", "app", "db", "www"];

@@ -6,8 +6,8 @@ use super::rules::{Rule, Rules, State};
 use super::schedules::{Case, Depth, Fault};
 use super::setups::{ALL, Operation, SERVICES, Setup};
 use std::fmt::Write as _;
-use villein_agent::io::processes::Family;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::processes::Family;
 
 const MAIN: &str = "/etc/lb/main.cfg";
 

@@ -10,10 +10,10 @@ use crate::agents::site::machine::SNAPSHOT;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::instances::{Target, registered_port, service_at};
 use crate::network::HostId;
-use villein_agent::model::service::State;
-use villein_agent::model::service::endpoint::Endpoint;
 use villein_core::member::Status;
 use villein_core::time::Instant;
+use villein_model::service::State;
+use villein_model::service::endpoint::Endpoint;
 
 /// The containers that an agent has announced and stored, by host and port.
 pub(super) type Announced = BTreeSet<(HostId, u16)>;

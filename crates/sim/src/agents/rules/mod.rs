@@ -25,11 +25,11 @@ use super::truth::Removal;
 use crate::network::HostId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use villein_agent::limits::CHECK_AWAITED;
-use villein_agent::model::out_of_service::{self, OutOfService};
-use villein_agent::model::service::{self, State};
 use villein_core::member::{Status, Tags};
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::CHECK_AWAITED;
+use villein_model::out_of_service::{self, OutOfService};
+use villein_model::service::{self, State};
 
 /// Time for an agent to learn a result, and for the rules to look.
 const SLACK: Duration = Duration::from_secs(1);

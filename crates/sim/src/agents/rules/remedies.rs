@@ -9,7 +9,7 @@ use crate::agents::site::secrets::Keys;
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::secrets::Value;
 use crate::network::HostId;
-use villein_agent::model::out_of_service;
+use villein_model::out_of_service;
 use villein_rpc::response::{Status, StatusFault};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

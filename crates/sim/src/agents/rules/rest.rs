@@ -9,9 +9,9 @@ use crate::agents::truth::instances::{Instance, label, service_at};
 use crate::leases::kernel::ADDRESSES;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use villein_agent::model::out_of_service;
-use villein_agent::model::service::{self, State};
 use villein_core::member::{Status, Tags};
+use villein_model::out_of_service;
+use villein_model::service::{self, State};
 
 /// The hosts that are not gone for good.
 pub(in crate::agents) fn present<'w>(world: &'w SiteWorld<'_>) -> impl Iterator<Item = &'w SiteHost> {

@@ -14,10 +14,10 @@ use crate::agents::truth::Removal;
 use crate::agents::truth::history::End;
 use crate::agents::truth::instances::{Target, service_at};
 use crate::network::HostId;
-use villein_agent::model::service::State;
-use villein_agent::model::status_items::title;
 use villein_core::member::Status;
 use villein_core::time::{Duration, Instant};
+use villein_model::service::State;
+use villein_model::status_items::title;
 
 /// Time for which `status` must report a service that has vanished. The manual has 10 minutes.
 const MISSED: Duration = Duration::from_mins(9);

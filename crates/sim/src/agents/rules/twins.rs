@@ -6,7 +6,7 @@ use crate::agents::plan::{TWIN_PORTS, name};
 use crate::agents::site::{SiteHost, SiteWorld};
 use crate::agents::truth::twins::{Place, Twin};
 use crate::network::HostId;
-use villein_agent::model::service::State;
+use villein_model::service::State;
 
 impl Oracle {
     /// Compares all twins of a host with the truth after each command that succeeds there.

@@ -5,9 +5,10 @@ use crate::agents::planted::Fault;
 use crate::agents::world::EPOCH;
 use crate::network::HostId;
 use serde_json::{Value, json};
-use villein_agent::io::tls::{TlsFiles, TlsOutcome, Validity};
-use villein_agent::io::{Input, Signal};
+use villein_agent::io::Input;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::Signal;
+use villein_model::io::tls::{TlsFiles, TlsOutcome, Validity};
 
 pub(super) const TLS_ADDRESS: &str = "127.0.0.1:7381";
 

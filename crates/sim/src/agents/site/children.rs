@@ -8,10 +8,11 @@ use crate::agents::plan::{FIRST_STEP, Scope, Service};
 use crate::agents::planted::Fault;
 use crate::agents::world::Message;
 use crate::network::HostId;
-use villein_agent::features::duties::guard::GUARD;
 use villein_agent::features::handlers::events_file::about_child;
-use villein_agent::io::{ChildId, ChildStatus, Input, Printed, Process, Program, Spawn};
+use villein_agent::io::Input;
+use villein_config::guard::GUARD;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{ChildId, ChildStatus, Printed, Process, Program, Spawn};
 
 /// Process ID of a child. No two children of a world have the same.
 pub(in crate::agents) type ChildKey = u64;

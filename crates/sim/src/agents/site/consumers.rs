@@ -16,8 +16,9 @@ use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use villein_agent::api::consul::CONSUL_CONN;
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Input, Socket};
+use villein_agent::io::Input;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{Conn, ConnEvent, ConnOp, Socket};
 
 /// Marks the number of a connection that carries one request.
 pub(super) const SINGLE_REQUEST: u64 = 1 << 40;

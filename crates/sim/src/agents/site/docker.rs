@@ -10,8 +10,9 @@ use crate::network::HostId;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use villein_agent::io::{ChildId, ChildStatus, FileContents, Input};
+use villein_agent::io::Input;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{ChildId, ChildStatus, FileContents};
 
 #[derive(Default)]
 pub(in crate::agents) struct Docker {

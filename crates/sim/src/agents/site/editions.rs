@@ -12,10 +12,11 @@ use super::{SiteHost, SiteWorld};
 use crate::agents::plan::{KeyChange, Template};
 use crate::agents::planted::Fault;
 use crate::network::HostId;
-use villein_agent::io::preflight::{Preflight, Review, ReviewRequest};
-use villein_agent::io::{FileContents, Input, Signal};
+use villein_agent::io::Input;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::preflight::{Preflight, Review, ReviewRequest};
+use villein_model::io::{FileContents, Signal};
 use villein_rpc::Request;
 use villein_rpc::reload::{Reload, ReloadReport};
 

@@ -4,9 +4,9 @@ use super::{Event, SiteWorld};
 use crate::agents::planted::Fault;
 use crate::leases::kernel::{EXPIRY_DELAY, Kernel};
 use crate::network::{HostId, Transport};
-use villein_agent::features::duties::guard::GuardInput;
-use villein_agent::model::floating::{KernelEvent, KernelRequest};
 use villein_core::time::{Duration, Instant};
+use villein_guard::GuardInput;
+use villein_model::floating::{KernelEvent, KernelRequest};
 
 /// The duty on one host, beside its guard.
 #[derive(Default)]

@@ -9,9 +9,10 @@ use crate::agents::world::Message;
 use crate::network::{HostId, Transport};
 use serde_json::{Value, json};
 use std::net::IpAddr;
-use villein_agent::io::probe::UrlProbe;
-use villein_agent::io::{ChildId, ChildStatus, Input};
+use villein_agent::io::Input;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::probe::UrlProbe;
+use villein_model::io::{ChildId, ChildStatus};
 
 pub(in crate::agents) const FRONTEND_FILE: &str = "/etc/frontend/site.cfg";
 pub(super) const FRONTEND_TEMPLATE: &str = "/etc/villein/frontend.j2";

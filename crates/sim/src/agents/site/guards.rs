@@ -8,14 +8,12 @@ use crate::agents::plan::Scope;
 use crate::agents::planted::Fault;
 use crate::agents::world::Message;
 use crate::network::HostId;
-use villein_agent::features::duties::guard::{
-    Action, Conversation, GuardAction, GuardInput, GuardMachine, GuardSpec, Input, Job, ORDER, Place,
-    protocol,
-};
-use villein_agent::features::duties::supervisor::guard_file;
-use villein_agent::io::{ChildId, ChildStatus, Conn, Input as AgentInput, Printed, Program};
-use villein_agent::model::floating::KernelEvent;
+use villein_agent::io::Input as AgentInput;
+use villein_config::guard::{GuardSpec, ORDER, guard_file, protocol};
 use villein_core::time::{Duration, Instant};
+use villein_guard::{Action, Conversation, GuardAction, GuardInput, GuardMachine, Input, Job, Place};
+use villein_model::floating::KernelEvent;
+use villein_model::io::{ChildId, ChildStatus, Conn, Printed, Program};
 
 /// Pause between two looks for the next agent.
 const SEEK: Duration = Duration::from_millis(100);

@@ -11,9 +11,10 @@ use crate::network::HostId;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_agent::api::consul::CONSUL_CONN;
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Input};
+use villein_agent::io::Input;
 use villein_core::store::Stored;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{Conn, ConnEvent, ConnOp};
 
 /// Marks the number of a connection of such a client.
 pub(super) const KEY_CLIENT: u64 = 1 << 41;

@@ -11,8 +11,9 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use villein_agent::Agent;
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Input};
+use villein_agent::io::Input;
 use villein_core::time::Duration;
+use villein_model::io::{Conn, ConnEvent, ConnOp};
 
 pub(super) const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 40_000);
 

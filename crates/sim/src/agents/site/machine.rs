@@ -27,15 +27,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Range;
 use villein_agent::Agent;
-use villein_agent::config::enrollment::Enrollment;
-use villein_agent::config::setup::Setup;
-use villein_agent::config::{self, HostFacts, Sources, values};
-use villein_agent::io::ConfigFile;
-use villein_agent::model::join_token::ClusterRef;
+use villein_config::enrollment::Enrollment;
+use villein_config::setup::Setup;
+use villein_config::{self as config, HostFacts, Sources, values};
 use villein_core::crypto::{Key, Keyring};
 use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::ConfigFile;
+use villein_model::join_token::ClusterRef;
 use villein_rpc::response::Status;
 
 /// `every` and `failures` of all checks, and the two values that their `timeout` can have.

@@ -44,10 +44,11 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use villein_agent::Agent;
 use villein_agent::api::consul::CONSUL_CONN;
-use villein_agent::features::duties::guard;
-use villein_agent::io::{self, Action, Conn, FileOp, Input, KeepOp, ProcessEnv, Socket};
+use villein_agent::io::{Action, Input};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_guard as guard;
+use villein_model::io::{self, Conn, FileOp, KeepOp, ProcessEnv, Socket};
 
 pub(super) type SiteWorld<'a> = World<Site<'a>>;
 pub(super) type SiteHost = Host<Machine>;

@@ -11,8 +11,9 @@ use crate::agents::truth::history::End;
 use crate::agents::truth::instances::Target;
 use crate::network::{Change, HostId, Transport};
 use villein_agent::client::exec::Pace;
-use villein_agent::io::{Input, Signal};
+use villein_agent::io::Input;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::Signal;
 use villein_rpc::Request;
 use villein_rpc::duties::MoveDuty;
 

@@ -9,9 +9,10 @@ use crate::agents::world::Message;
 use crate::network::{Change, HostId, Transport};
 use std::net::SocketAddr;
 use villein_agent::api::consul::CONSUL_CONN;
-use villein_agent::io::{Conn, ConnEvent, Input};
+use villein_agent::io::Input;
 use villein_core::store::Seat;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{Conn, ConnEvent};
 
 /// Marks the number of a connection whose client never reads.
 pub(super) const STALLED_CLIENT: u64 = 1 << 42;

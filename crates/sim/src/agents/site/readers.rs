@@ -13,8 +13,9 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use villein_agent::api::consul::CONSUL_CONN;
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Input};
+use villein_agent::io::Input;
 use villein_core::time::Duration;
+use villein_model::io::{Conn, ConnEvent, ConnOp};
 use villein_rpc::response::Finding;
 
 /// Pauses of a watcher before its next request, after a success and after an error.

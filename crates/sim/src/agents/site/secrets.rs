@@ -7,9 +7,10 @@ use crate::agents::planted::Fault;
 use crate::agents::truth::secrets::{Generations, Value as Secret};
 use crate::network::HostId;
 use serde_json::{Value, json};
-use villein_agent::io::{Action, ConnOp, FileOp, KeepOp, StoreOp};
+use villein_agent::io::Action;
 use villein_core::crypto::Key;
 use villein_core::time::Instant;
+use villein_model::io::{ConnOp, FileOp, KeepOp, StoreOp};
 use villein_rpc::Request;
 use villein_rpc::kv::{KvOp, KvReply, KvRequest, code, mode};
 

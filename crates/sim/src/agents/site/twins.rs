@@ -12,9 +12,10 @@ use crate::network::HostId;
 use serde_json::{Value, json};
 use villein_agent::api::consul::CONSUL_CONN;
 use villein_agent::client::drain::{DrainClient, Order, Step, Target};
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Input};
-use villein_agent::model::drain::DrainReason;
+use villein_agent::io::Input;
 use villein_core::time::{Duration, Instant};
+use villein_model::drain::DrainReason;
+use villein_model::io::{Conn, ConnEvent, ConnOp};
 use villein_rpc::Request;
 use villein_rpc::instances::Deregister;
 

@@ -7,7 +7,7 @@ use crate::agents::episodes::{Selection, Trial};
 use crate::agents::plan::{Ending, Plan, Store};
 use crate::agents::{bootstrap, elections, operator, run};
 use crate::seed::Seed;
-use villein_agent::config::raw::all_settings;
+use villein_config::raw::all_settings;
 use villein_rpc::Request;
 
 /// Rounds with a world of each kind, after which all that is still unused counts as forgotten.

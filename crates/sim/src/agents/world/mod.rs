@@ -23,14 +23,14 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use villein_agent::Agent;
-use villein_agent::io::preflight::{Preflight, StoredRefusal};
-use villein_agent::io::{
-    Action, ChildId, ChildStatus, Clock, Conn, ConnEvent, Contents, FileContents, FileOp, Input, Outbox,
-    Socket, SyncTarget,
-};
+use villein_agent::io::{Action, Input, Outbox, SyncTarget};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::preflight::{Preflight, StoredRefusal};
+use villein_model::io::{
+    ChildId, ChildStatus, Clock, Conn, ConnEvent, Contents, FileContents, FileOp, Socket,
+};
 
 /// Bytes of the headers of Ethernet, IP and UDP.
 const DATAGRAM_HEADERS: u64 = 42;

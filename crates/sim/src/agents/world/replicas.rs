@@ -4,9 +4,10 @@
 
 use super::{DISK_FULL, Environment, Event, Host, World};
 use crate::network::HostId;
-use villein_agent::io::{Action, FileContents, Input};
+use villein_agent::io::{Action, Input};
 use villein_core::store::{Frames, Position, ToAgent, frame};
 use villein_core::time::{Duration, Instant};
+use villein_model::io::FileContents;
 use villein_store::{self as store, DiskOp, Replica};
 
 const SLOW_SYNC: Duration = Duration::from_secs(2);

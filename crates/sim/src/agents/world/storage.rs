@@ -6,10 +6,9 @@
 use super::{Environment, Host, Message, World};
 use crate::network::HostId;
 use std::path::Path;
-use villein_agent::io::{
-    Contents, FileContents, FileId, FileOp, Input, KeepOp, OwnedFileOp, SaveId, StoreOp, SyncTarget, Tail,
-};
+use villein_agent::io::{Input, SyncTarget, Tail};
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{Contents, FileContents, FileId, FileOp, KeepOp, OwnedFileOp, SaveId, StoreOp};
 
 /// Error of every write to a full disk.
 pub const DISK_FULL: &str = "no space left on device";

@@ -3,8 +3,9 @@
 use super::{Environment, Event, Message, SLOW_LINK_DELAY, World};
 use crate::network::{HostId, Latency};
 use std::collections::{BTreeMap, VecDeque};
-use villein_agent::io::{Conn, ConnEvent, ConnOp, Input, StreamId};
+use villein_agent::io::Input;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{Conn, ConnEvent, ConnOp, StreamId};
 
 const REFUSED: &str = "connection refused";
 const RETRANSMISSION: Duration = Duration::from_millis(400);

@@ -4,19 +4,7 @@
 //! release no longer understand each other.
 
 use super::group;
-use crate::config::enrollment::Enrollment;
 use crate::cx::host_records;
-use crate::features::duties::guard::protocol::{self, EndedTerm, GuardOrder, GuardSettings, GuardStatus};
-use crate::model::alerts::{Alert, AlertId, Details, End, Exchange, Ledger, News, Shared, State};
-use crate::model::exposure::{Exposure, Kind};
-use crate::model::https;
-use crate::model::leaders::{OUTRANKED, Table, Term, TermId};
-use crate::model::marker::Marker;
-use crate::model::outages::OutageDigest;
-use crate::model::peer::{HostReport, PeerMessage, trailer};
-use crate::model::problem::{Acceptance, Age, Code, Coding, Problem, ReleasedProblem, Severity};
-use crate::model::service::Provider;
-use crate::model::service::provider::tests::provider;
 use crate::records::{catalog_file, catch_up};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -24,9 +12,21 @@ use serde_json::{Map, Value};
 use std::fmt::Debug;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use villein_config::enrollment::Enrollment;
+use villein_config::guard::protocol::{self, EndedTerm, GuardOrder, GuardSettings, GuardStatus};
 use villein_core::catalog::List;
 use villein_core::member::{Status, Tags};
 use villein_core::text::Text;
+use villein_model::alerts::{Alert, AlertId, Details, End, Exchange, Ledger, News, Shared, State};
+use villein_model::exposure::{Exposure, Kind};
+use villein_model::https;
+use villein_model::leaders::{OUTRANKED, Table, Term, TermId};
+use villein_model::marker::Marker;
+use villein_model::outages::OutageDigest;
+use villein_model::peer::{HostReport, PeerMessage, trailer};
+use villein_model::problem::{Acceptance, Age, Code, Coding, Problem, ReleasedProblem, Severity};
+use villein_model::service::Provider;
+use villein_model::service::testing::provider;
 
 /// One message in each line: its name, a space, and its bytes in hexadecimal.
 const MESSAGES: &str = include_str!("../../../../tests/golden/messages-0.7.0");

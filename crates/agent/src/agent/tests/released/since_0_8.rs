@@ -6,27 +6,27 @@
 
 use super::since_0_7::{amended, assert_json_is_released, encode, problem};
 use crate::cx::file_stamps::{FileKey, FileStamp};
-use crate::features::duties::guard::protocol::{self, GuardOrder, GuardStatus};
 use crate::features::duties::standbys;
 use crate::features::files::wanted_services::{self, Supply};
-use crate::io::tls::Validity;
-use crate::model::encryption::{EncryptedPrefixes, Mode, Prefix, ValueKey};
-use crate::model::exposure::{Exposure, Kind};
-use crate::model::marker::{CheckStage, Marker};
-use crate::model::outages::OutageDigest;
-use crate::model::peer::{HostReport, PeerMessage, trailer};
-use crate::model::problem::{Code, Dependency};
-use crate::model::service::endpoint::Endpoint;
-use crate::model::service::provider::tests::{provider, shown};
-use crate::model::service::twin::Twin;
-use crate::model::service::{Provider, Service, State};
 use crate::records::{catalog_file, departures};
 use std::path::Path;
 use std::sync::Arc;
+use villein_config::guard::protocol::{self, GuardOrder, GuardStatus};
 use villein_core::catalog::List;
 use villein_core::member::Tags;
 use villein_core::store::kv::{Op, Verb};
 use villein_core::text::Text;
+use villein_model::encryption::{EncryptedPrefixes, Mode, Prefix, ValueKey};
+use villein_model::exposure::{Exposure, Kind};
+use villein_model::io::tls::Validity;
+use villein_model::marker::{CheckStage, Marker};
+use villein_model::outages::OutageDigest;
+use villein_model::peer::{HostReport, PeerMessage, trailer};
+use villein_model::problem::{Code, Dependency};
+use villein_model::service::endpoint::Endpoint;
+use villein_model::service::testing::{provider, shown};
+use villein_model::service::twin::Twin;
+use villein_model::service::{Provider, Service, State};
 
 /// One message in each line: its name, a space, and its bytes in hexadecimal.
 const MESSAGES: &str = include_str!("../../../../tests/golden/messages-0.8.0");

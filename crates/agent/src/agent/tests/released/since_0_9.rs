@@ -5,18 +5,18 @@
 
 use super::group;
 use super::since_0_7::{assert_json_is_released, encode, ledger, problem};
-use crate::features::duties::guard::protocol::GuardStatus;
 use crate::features::files::verdicts;
-use crate::model::alerts::{AlertId, Exchange, Ledger, News};
-use crate::model::job_check::JobCheck;
-use crate::model::marker::Marker;
-use crate::model::outages::{DepartureMemory, OutageDigest, Outages};
-use crate::model::peer::{HostReport, PeerMessage, trailer};
-use crate::model::problem::Code;
-use crate::model::site_result::{SiteRequest, SiteResult};
 use crate::records::departures;
+use villein_config::guard::protocol::GuardStatus;
 use villein_core::catalog::List;
 use villein_core::time::Duration;
+use villein_model::alerts::{AlertId, Exchange, Ledger, News};
+use villein_model::job_check::JobCheck;
+use villein_model::marker::Marker;
+use villein_model::outages::{DepartureMemory, OutageDigest, Outages};
+use villein_model::peer::{HostReport, PeerMessage, trailer};
+use villein_model::problem::Code;
+use villein_model::site_result::{SiteRequest, SiteResult};
 
 /// One message in each line: its name, a space, and its bytes in hexadecimal.
 const MESSAGES: &str = include_str!("../../../../tests/golden/messages-0.9.0");

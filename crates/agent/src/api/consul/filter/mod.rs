@@ -11,11 +11,11 @@ pub(super) use self::selector::{Element, Shape};
 use self::selector::{CheckField, Kind, Selector, Value};
 use self::syntax::{Logic, Operator, Term};
 use super::json::{LIVENESS_ID, LIVENESS_NAME};
-use crate::limits::{CONSUL_FILTER_BYTES, CONSUL_FILTER_WIDTH, FILTER_EXPRESSIONS_TEXT};
-use crate::text::escape;
 use std::cmp::Ordering;
 use villein_core::expression::{self, Allowance, Extent};
 use villein_core::limits::{EXPRESSION_PROGRAM, EXPRESSIONS, EXPRESSIONS_PROGRAM};
+use villein_model::limits::{CONSUL_FILTER_BYTES, CONSUL_FILTER_WIDTH, FILTER_EXPRESSIONS_TEXT};
+use villein_model::text::escape;
 
 /// A valid expression for the elements of one route. Two are equal if their texts are.
 #[derive(Clone, Debug)]

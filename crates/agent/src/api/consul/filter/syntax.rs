@@ -15,7 +15,7 @@
 //!
 //! Invariant: the time is linear in the length of the text, and the depth of the stack is bounded.
 
-use crate::limits::{CONSUL_FILTER_DEPTH, CONSUL_FILTER_TERMS};
+use villein_model::limits::{CONSUL_FILTER_DEPTH, CONSUL_FILTER_TERMS};
 
 /// How the terms of an expression combine.
 #[derive(Clone, Debug, PartialEq, Eq)]

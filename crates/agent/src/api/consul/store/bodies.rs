@@ -2,10 +2,10 @@
 
 use crate::api::consul::keys::Keys;
 use crate::cx::Cx;
-use crate::model::kv::{from_base64, session_id, verb};
 use serde_json::Value;
 use villein_core::store::kv::{Op, Session};
 use villein_core::time::Duration;
+use villein_model::kv::{from_base64, session_id, verb};
 
 /// Consul's default.
 const LOCK_DELAY: Duration = Duration::from_secs(15);

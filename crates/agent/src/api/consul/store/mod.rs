@@ -17,14 +17,14 @@ use crate::api::http::request::{Method, Request};
 use crate::api::http::response::Response;
 use crate::cx::Cx;
 use crate::cx::request::KvAsk;
-use crate::io::conn::{CATALOG_PEER, is_on_socket};
-use crate::model::account::Account;
-use crate::model::encryption::Mode;
-use crate::model::kv::{describe, session_id};
 use crate::records::View;
 use std::net::SocketAddr;
 use villein_core::store::kv::{self, Block, Change, Error, Op, Query, Read, Scope, Verb};
 use villein_core::text::Text;
+use villein_model::account::Account;
+use villein_model::encryption::Mode;
+use villein_model::io::conn::{CATALOG_PEER, is_on_socket};
+use villein_model::kv::{describe, session_id};
 
 const PARAMETERS: [&str; 9] =
     ["recurse", "keys", "separator", "seperator", "raw", "flags", "cas", "acquire", "release"];

@@ -9,8 +9,6 @@ use crate::api::http::response::{JSON, Response};
 use crate::api::http::transfer::Transfer;
 use crate::api::listing::{Frame, Layout, Step};
 use crate::cx::request::KvFailure;
-use crate::model::encryption::{Fault, KeyFault};
-use crate::model::kv::{describe, session_text};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
@@ -20,6 +18,8 @@ use std::sync::Arc;
 use villein_core::gotext::quote;
 use villein_core::store::kv::{Conflict, Entry, Error, Found, Item, Limit, Op, Session, Verb};
 use villein_core::text::Text;
+use villein_model::encryption::{Fault, KeyFault};
+use villein_model::kv::{describe, session_text};
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]

@@ -4,9 +4,9 @@
 
 use super::narrow::Listing;
 use crate::api::access::Grant;
-use crate::model::kv::cleaned;
 use villein_core::store::kv::{Found, Item, Op, Query, Scope, Verb};
 use villein_core::text::Text;
+use villein_model::kv::cleaned;
 
 #[derive(Debug)]
 pub(super) struct Spellings {

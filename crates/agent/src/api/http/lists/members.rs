@@ -5,15 +5,15 @@ use crate::api::http::records::{self, line};
 use crate::api::http::request::Request;
 use crate::api::listing::{Frame, Reader, Step};
 use crate::cx::Cx;
-use crate::limits::HTTP_STATE_AGE;
-use crate::model::filter::Filter;
-use crate::model::records::weight;
-use crate::text::{gojson, time};
 use serde_json::json;
 use villein_core::coordinate::Coordinate;
 use villein_core::member::{Member, MemberHead};
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::filter::Filter;
+use villein_model::limits::HTTP_STATE_AGE;
+use villein_model::records::weight;
+use villein_model::text::{gojson, time};
 
 #[derive(Debug)]
 pub(super) struct Members {

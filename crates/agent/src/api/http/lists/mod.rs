@@ -9,8 +9,8 @@ use self::services::Instances;
 use self::targets::Targets;
 use super::request::Request;
 use crate::api::listing::{List, Listings, Step};
-use crate::model::filter::Filter;
 use villein_core::text::Text;
+use villein_model::filter::Filter;
 use villein_rpc::request::MemberFilter;
 
 pub(super) type Lists = Listings<HttpList>;

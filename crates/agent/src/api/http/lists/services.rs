@@ -10,18 +10,18 @@ use crate::api::http::transfer::Transfer;
 use crate::api::listing::by_service::ByService;
 use crate::api::listing::{Frame, Step};
 use crate::cx::Cx;
-use crate::io::Clock;
-use crate::model::moment::Moment;
-use crate::model::service::{Health, Instance, Provider, Services};
 use crate::records::history::InstanceChanges;
 use crate::records::{View, timeline};
-use crate::render::instances::{self, Reasons};
-use crate::text::gojson::text;
-use crate::text::time::time;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use villein_core::text::Text;
+use villein_model::io::Clock;
+use villein_model::moment::Moment;
+use villein_model::render::instances::{self, Reasons};
+use villein_model::service::{Health, Instance, Provider, Services};
+use villein_model::text::gojson::text;
+use villein_model::text::time::time;
 use villein_rpc::response::Status;
 
 /// The instances that a client asks for.

@@ -6,14 +6,14 @@ use crate::api::http::response::refuse;
 use crate::api::http::transfer::Transfer;
 use crate::api::listing::{Frame, Step};
 use crate::cx::Cx;
-use crate::model::host::Host;
-use crate::model::service::Provider;
-use crate::model::{https, records};
-use crate::render::OWN_PORT;
-use crate::render::prometheus::{self, HttpsTargets};
-use crate::render::selector::{Choice, LiveAddresses};
 use std::sync::Arc;
 use villein_core::text::Text;
+use villein_model::host::Host;
+use villein_model::render::OWN_PORT;
+use villein_model::render::prometheus::{self, HttpsTargets};
+use villein_model::render::selector::{Choice, LiveAddresses};
+use villein_model::service::Provider;
+use villein_model::{https, records};
 use villein_rpc::response::Member;
 
 #[derive(Debug)]

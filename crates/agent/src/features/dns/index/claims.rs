@@ -8,15 +8,15 @@
 
 use super::{Host, NODE, SERVICE};
 use crate::features::dns::name;
-use crate::model::service::endpoint::Endpoint;
-use crate::model::service::{Health, Instance, Provider, SERVICES};
-use crate::model::tags::is_reserved;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use villein_core::catalog::Definition;
 use villein_core::member::{Status, Tags};
 use villein_core::text::Text;
+use villein_model::service::endpoint::Endpoint;
+use villein_model::service::{Health, Instance, Provider, SERVICES};
+use villein_model::tags::is_reserved;
 
 /// Tag with the port of the service that a member offers.
 const PORT: &str = "port";

@@ -16,12 +16,12 @@ pub(super) use self::entry::Entry;
 use self::claims::Rank;
 use self::names::{Meaning, Name};
 use super::name;
-use crate::model::service::SERVICES;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::service::SERVICES;
 
 /// Label below which services have their names, as if it were a tag.
 const SERVICE: &[u8] = b"service";

@@ -3,12 +3,12 @@
 use super::entry::Records;
 use super::*;
 use crate::features::dns::rotation::Turn;
-use crate::model::service::Provider;
-use crate::model::service::endpoint::tests::endpoint;
-use crate::model::tags::UNAVAILABLE_TAG;
 use villein_core::catalog::{List, Lists};
 use villein_core::member::{Member, Status, Versions, WireAddr};
 use villein_core::rng::Rng;
+use villein_model::service::Provider;
+use villein_model::service::testing::endpoint;
+use villein_model::tags::UNAVAILABLE_TAG;
 
 /// A live member with this name, last part of its address, and tags.
 pub(in crate::features::dns) fn member(name: &[u8], last: u8, tags: &[(&str, &str)]) -> Member {

@@ -5,10 +5,10 @@
 
 use crate::cx::Cx;
 use crate::features::duties::Duties;
-use crate::features::duties::guard::protocol::EndedTerm;
-use crate::model::leaders::Move;
+use villein_config::guard::protocol::EndedTerm;
 use villein_core::election::Role;
 use villein_core::text::Text;
+use villein_model::leaders::Move;
 
 impl Duties {
     pub(super) fn report_ended_terms(&mut self, duty: &Text, cx: &mut Cx<'_>) {

@@ -9,12 +9,12 @@ use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::features::duties::offers::OfferTable;
 use crate::features::duties::{Duties, address, datagram};
-use crate::limits::QUORUM_OFFER_INTERVAL;
-use crate::model::peer::PeerMessage;
-use crate::model::presence::Presence;
 use villein_core::command::Command;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::limits::QUORUM_OFFER_INTERVAL;
+use villein_model::peer::PeerMessage;
+use villein_model::presence::Presence;
 
 impl Elections {
     /// Says which duties this host offers with a quorum, to the hosts that offer them without one.

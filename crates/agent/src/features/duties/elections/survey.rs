@@ -7,15 +7,15 @@ use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::features::duties::Duties;
 use crate::features::duties::summary::{ReportedOffers, Summary};
-use crate::limits::{ELECTION_HOSTS, OFFER_REASON, OVERLAP_REPORTED};
-use crate::model::elections::ElectionView;
-use crate::model::peer::{Offer, trailer};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::election::Role;
 use villein_core::limits::LEASES_WANTED;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
+use villein_model::elections::ElectionView;
+use villein_model::limits::{ELECTION_HOSTS, OFFER_REASON, OVERLAP_REPORTED};
+use villein_model::peer::{Offer, trailer};
 use villein_rpc::response::{Duty, Holder};
 
 /// What this host knows before the others have answered.

@@ -4,14 +4,14 @@
 
 use super::{is_peer, send};
 use crate::cx::Cx;
-use crate::limits::{LEADER_ANNOUNCEMENTS, SPREAD_AT_ONCE, SPREAD_PAUSE};
-use crate::model::leaders::{Table, Term, TermId};
-use crate::model::peer::PeerMessage;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::limits::LEASE_PACKET;
 use villein_core::member::MemberHead;
 use villein_core::time::Instant;
+use villein_model::leaders::{Table, Term, TermId};
+use villein_model::limits::{LEADER_ANNOUNCEMENTS, SPREAD_AT_ONCE, SPREAD_PAUSE};
+use villein_model::peer::PeerMessage;
 
 #[derive(Debug, Default)]
 pub(super) struct Announcer {

@@ -4,8 +4,8 @@
 
 use super::Replica;
 use crate::cx::Cx;
-use crate::limits::LEADER_HEARTBEAT;
-use crate::model::leaders::{End, Reason, Term, TermId, outage_between};
+use villein_model::leaders::{End, Reason, Term, TermId, outage_between};
+use villein_model::limits::LEADER_HEARTBEAT;
 
 const WAS_DOWN: &str = "the host or its agent was down";
 

@@ -20,11 +20,6 @@ use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::cx::fanout::Answers;
 use crate::cx::state_file::{Outcome, StateFile};
-use crate::io::{FileContents, FileId};
-use crate::limits::{MOVE_SETTLE, SPREAD_AT_ONCE};
-use crate::model::leaders::{Table, Term, TermId};
-use crate::model::peer::PeerMessage;
-use crate::text::escape;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
@@ -32,6 +27,11 @@ use villein_core::member::{MemberHead, Status};
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
+use villein_model::io::{FileContents, FileId};
+use villein_model::leaders::{Table, Term, TermId};
+use villein_model::limits::{MOVE_SETTLE, SPREAD_AT_ONCE};
+use villein_model::peer::PeerMessage;
+use villein_model::text::escape;
 
 #[derive(Debug)]
 pub(super) struct Replica {

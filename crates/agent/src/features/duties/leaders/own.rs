@@ -5,11 +5,11 @@
 use super::Replica;
 use crate::cx::Cx;
 use crate::features::duties::{Client, Duties};
-use crate::model::leaders::{End, Reason, Term, TermId};
-use crate::model::out_of_service::OutOfService;
-use crate::model::presence::Presence;
 use villein_core::election::LeaseNumber;
 use villein_core::lease::{Event, WantId};
+use villein_model::leaders::{End, Reason, Term, TermId};
+use villein_model::out_of_service::OutOfService;
+use villein_model::presence::Presence;
 
 /// What the agent knows about the guard of a duty that asks for its lease.
 #[derive(Debug)]

@@ -5,13 +5,13 @@
 use super::{is_peer, send};
 use crate::cx::Cx;
 use crate::cx::ids::FanOutOwner;
-use crate::limits::{LEADER_COMPARISON, LEADER_EXCHANGE_PAUSE, LEADER_LINGER, LEADER_PARTNERS};
-use crate::model::leaders::Table;
-use crate::model::peer::PeerMessage;
 use villein_core::member::MemberHead;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::leaders::Table;
+use villein_model::limits::{LEADER_COMPARISON, LEADER_EXCHANGE_PAUSE, LEADER_LINGER, LEADER_PARTNERS};
+use villein_model::peer::PeerMessage;
 
 #[derive(Debug)]
 pub(super) struct Repair {

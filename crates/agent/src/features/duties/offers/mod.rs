@@ -14,13 +14,13 @@ use super::guards::FROZEN;
 use super::{Duties, LEASE_MARK, address};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
-use crate::limits::{LEASES_LISTED, OFFER_REASON, OFFERS_AT_ONCE, PROBLEM_NAMES};
-use crate::model::peer::{Offer, PeerMessage};
 use std::collections::BTreeMap;
 use villein_core::command::Command;
 use villein_core::limits::LEASE_NAME;
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
+use villein_model::limits::{LEASES_LISTED, OFFER_REASON, OFFERS_AT_ONCE, PROBLEM_NAMES};
+use villein_model::peer::{Offer, PeerMessage};
 
 /// Offers of this host, and those that it knows of.
 #[derive(Debug, Default)]

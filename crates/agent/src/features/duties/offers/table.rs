@@ -6,17 +6,17 @@
 //! Invariant: an offer that has expired or was superseded never counts again.
 
 use crate::cx::Cx;
-use crate::limits::{
-    ELECTION_HOSTS, OFFER_SILENCE, OFFERS, QUORUM_OFFER_INTERVAL, QUORUM_OFFER_SILENCE, review_pause,
-};
-use crate::model::marker::Marker;
-use crate::model::peer::Offer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::catalog::{List, Lists, Size};
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
+use villein_model::limits::{
+    ELECTION_HOSTS, OFFER_SILENCE, OFFERS, QUORUM_OFFER_INTERVAL, QUORUM_OFFER_SILENCE, review_pause,
+};
+use villein_model::marker::Marker;
+use villein_model::peer::Offer;
 
 #[derive(Debug, Default)]
 pub(crate) struct OfferTable {
@@ -317,7 +317,8 @@ fn announced_addresses(list: &List, wanted: &Text) -> Option<Vec<IpAddr>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cx::testing::{TestCx, config};
+    use crate::cx::testing::TestCx;
+    use villein_config::testing::config;
 
     /// An agent before 0.7 has no marker that could supersede its messages.
     #[test]

@@ -1,15 +1,15 @@
 //! The duties feature of the host `n`, beside the leases of a member `old` that announces a given protocol.
 
-use crate::config::Settings;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::testing::{CLIENT, TestCx};
 use crate::features::duties::{Duties, Input, LEASE_MARK, LeaseState, LockRequest};
-use crate::model::peer::PeerMessage;
+use villein_config::Settings;
 use villein_core::command::{Command, Reply};
 use villein_core::lease::{self, Event, Leases, Past, Terms, Want};
 use villein_core::member::Versions;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::peer::PeerMessage;
 use villein_rpc::request::Lock;
 
 /// The protocols of release 0.4, and of all releases since 0.5.

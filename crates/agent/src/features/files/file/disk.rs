@@ -3,19 +3,19 @@
 //! Invariant: revisions make no difference here, because a file gets a new one whenever another file of its program changes.
 
 use super::GeneratedFile;
-use crate::config::entry::file::Source;
 use crate::cx::Cx;
 use crate::features::files::report::HoldReason;
 use crate::features::files::update::{Doubt, Evidence, Existing, FileOutcome, ReloadFault};
 use crate::features::files::verdicts::Origin;
-use crate::limits::REJECTED_PAUSE;
-use crate::render::hosts;
-use crate::render::revision::without_revisions;
-use crate::render::template::Template;
-use crate::text::escape;
+use villein_config::entry::file::Source;
 use villein_core::member::Member;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::REJECTED_PAUSE;
+use villein_model::render::hosts;
+use villein_model::render::revision::without_revisions;
+use villein_model::render::template::Template;
+use villein_model::text::escape;
 use xxhash_rust::xxh64::xxh64;
 
 #[derive(Debug, Default)]

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 
 use super::making::NOT_AWAITED;
 use super::{GeneratedFile, Rendering};
-use crate::config::entry::file::Source;
 use crate::cx::Cx;
 use crate::features::files::basis::Basis;
 pub(in crate::features::files) use crate::features::files::job::Draft;
@@ -14,8 +13,9 @@ use crate::features::files::job::{Product, Purpose};
 use crate::features::files::lookups::{Lack, Lookups};
 use crate::features::files::report::HoldReason;
 use crate::io::render::RenderOutput;
-use crate::render::Form;
-use crate::render::revision::Revision;
+use villein_config::entry::file::Source;
+use villein_model::render::Form;
+use villein_model::render::revision::Revision;
 
 /// Why there is no draft.
 #[derive(Debug)]

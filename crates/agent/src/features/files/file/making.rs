@@ -4,7 +4,6 @@
 
 use super::pending::{Pending, Rendering};
 use super::{GeneratedFile, Progress};
-use crate::config::entry::file::Source;
 use crate::cx::Cx;
 use crate::cx::ids::FileOwner;
 use crate::features::files::job::{Carried, Job, Kept, Made, Product, Purpose, Snapshot};
@@ -13,11 +12,12 @@ use crate::features::files::report::HoldReason;
 use crate::features::files::schedule::Urgency;
 use crate::features::files::shortage;
 use crate::io::render::{RenderId, RenderOutput};
-use crate::model::service::changes::Change;
-use crate::render::Form;
-use crate::text::escape;
 use std::sync::Arc;
+use villein_config::entry::file::Source;
 use villein_core::note::Level;
+use villein_model::render::Form;
+use villein_model::service::changes::Change;
+use villein_model::text::escape;
 
 /// Why an output is useless to a file that has not asked for it.
 pub(super) const NOT_AWAITED: &str = "its entry has changed while it was rendered";

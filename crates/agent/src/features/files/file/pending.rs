@@ -7,12 +7,12 @@ use crate::cx::Cx;
 use crate::cx::ids::FileOwner;
 use crate::features::files::job::{Job, Outcome};
 use crate::io::render::{RenderId, RenderJob, RenderOutput};
-use crate::limits::RENDER_CHANGED_HOSTS;
-use crate::model::service::Provider;
-use crate::model::service::changes::Change;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::text::Text;
+use villein_model::limits::RENDER_CHANGED_HOSTS;
+use villein_model::service::Provider;
+use villein_model::service::changes::Change;
 
 /// The result of a request for contents.
 #[derive(Debug)]

@@ -11,13 +11,13 @@ use crate::features::files::question::Question;
 use crate::features::files::report::Wait;
 use crate::features::files::update::{Decision, Event, Evidence, Purpose, Step, Target, Task, Update};
 use crate::features::files::verdicts::Origin;
-use crate::io::processes::{Gap, Observation};
 use crate::io::render::{RenderId, RenderOutput};
-use crate::io::{ChildId, ChildStatus, FileId};
-use crate::limits::{OBSERVE_ANSWER, OBSERVE_PAUSE};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use villein_core::time::{Instant, earliest};
+use villein_model::io::processes::{Gap, Observation};
+use villein_model::io::{ChildId, ChildStatus, FileId};
+use villein_model::limits::{OBSERVE_ANSWER, OBSERVE_PAUSE};
 
 /// An input that one of the running updates may be waiting for. That update takes its contents.
 #[derive(Debug)]

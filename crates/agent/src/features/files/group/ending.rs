@@ -8,9 +8,9 @@ use crate::features::files::secrets;
 use crate::features::files::update::{
     Change, Evidence, Existing, FileOutcome, Outcome, Purpose, ReloadFault, Trust,
 };
-use crate::limits::{FILE_LOOK, LOADED_AGAIN, PROGRAM_LOOK};
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{FILE_LOOK, LOADED_AGAIN, PROGRAM_LOOK};
 
 impl Group {
     /// What has failed is tried again after a pause.
@@ -157,7 +157,7 @@ impl Group {
             Ok(_) => _ = self.withdrawn.remove(at),
             Err(why) => {
                 let (file, error) = &mut self.withdrawn[at];
-                let why = crate::text::escape::line(why.as_bytes()).into_owned();
+                let why = villein_model::text::escape::line(why.as_bytes()).into_owned();
                 cx.log(
                     Level::Warn,
                     "agent",

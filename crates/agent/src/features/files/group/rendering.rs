@@ -2,7 +2,6 @@
 
 use super::Group;
 use super::driver::{Arrival, Record};
-use crate::config::entry::file::PRIVATE_MODE;
 use crate::cx::Cx;
 use crate::cx::ids::FileOwner;
 use crate::features::files::file::{self, GeneratedFile};
@@ -10,8 +9,9 @@ use crate::features::files::manifest::Manifest;
 use crate::features::files::secrets;
 use crate::features::files::update::{Existing, Purpose, Rendered, Step, Trust, Update, Wanted};
 use crate::io::render::RenderId;
-use crate::io::{FileId, FileOp};
 use std::path::Path;
+use villein_config::entry::file::PRIVATE_MODE;
+use villein_model::io::{FileId, FileOp};
 
 pub(super) enum Rendering {
     Waiting(Render),

@@ -6,15 +6,15 @@ use super::{Carried, Given, Job};
 use crate::features::files::backends::{self, Backend};
 use crate::features::files::provenance::Provenance;
 use crate::features::files::wanted_services::ServiceLookups;
-use crate::limits::{LEFT_OUT_NAMED, PREVIEW_SERVICES};
-use crate::model::host::Host;
-use crate::model::service::ServiceName;
-use crate::render::revision::Revision;
-use crate::render::selector::Chosen;
-use crate::render::{Contents, Form};
-use crate::text::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::text::Text;
+use villein_model::host::Host;
+use villein_model::limits::{LEFT_OUT_NAMED, PREVIEW_SERVICES};
+use villein_model::render::revision::Revision;
+use villein_model::render::selector::Chosen;
+use villein_model::render::{Contents, Form};
+use villein_model::service::ServiceName;
+use villein_model::text::escape;
 
 const UNUSED_REVISION: &str =
     "its template does not print 'revision' unchanged, so 'loaded' confirms nothing";

@@ -2,16 +2,16 @@
 //!
 //! Invariant: taking it visits each host at most a few times, and no instance.
 
-use crate::config::entry::file::FileRule;
 use crate::cx::Cx;
 use crate::features::files::basis::{Basis, View, revived};
 use crate::features::files::{Lost, departed};
-use crate::model::host::Host;
-use crate::model::records::of_member;
-use crate::render::Form;
 use std::collections::{BTreeMap, BTreeSet};
+use villein_config::entry::file::FileRule;
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
+use villein_model::host::Host;
+use villein_model::records::of_member;
+use villein_model::render::Form;
 use villein_rpc::response;
 
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! The result of the preview of one file.
 
 use crate::features::files::report::HoldReason;
-use crate::render::template::Template;
+use villein_model::render::template::Template;
 
 #[derive(Debug, Default)]
 pub(crate) struct FileEffect {

@@ -3,7 +3,6 @@
 //! Its step of rendering makes the file twice, as proposed and as it runs, from copies that leave the running file alone.
 
 use super::effect::{Fate, FileEffect};
-use crate::config::generation::Entry;
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::effect::Effect;
@@ -21,13 +20,14 @@ use crate::features::files::update::{
 use crate::features::files::verified::{Values, Verified};
 use crate::features::files::{Files, secrets};
 use crate::io::render::RenderId;
-use crate::io::{FileId, FileOp};
-use crate::limits::{FILE_COMMAND, PREVIEW_VALUE_ROUNDS, PREVIEW_WAIT};
-use crate::model::encryption::EncryptedPrefixes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use villein_config::generation::Entry;
 use villein_core::store::kv::{Error, Outcome, Scope};
 use villein_core::time::Instant;
+use villein_model::encryption::EncryptedPrefixes;
+use villein_model::io::{FileId, FileOp};
+use villein_model::limits::{FILE_COMMAND, PREVIEW_VALUE_ROUNDS, PREVIEW_WAIT};
 
 const OWNER: FileOwner = FileOwner::Reload;
 

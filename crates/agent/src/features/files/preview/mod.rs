@@ -18,18 +18,18 @@ use super::group::Arrival;
 use super::loaded::mentions;
 use super::operations::start_operation;
 use super::update::Target;
-use crate::config::generation::Entry;
 use crate::cx::Cx;
 use crate::cx::ids::FileOwner;
-use crate::io::{Contents, FileId, FileOp};
-use crate::limits::PREVIEW_WAIT;
-use crate::model::encryption::EncryptedPrefixes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use villein_config::generation::Entry;
 use villein_core::catalog::List;
 use villein_core::member::Member;
 use villein_core::store::kv::{Outcome, Scope};
 use villein_core::time::Instant;
+use villein_model::encryption::EncryptedPrefixes;
+use villein_model::io::{Contents, FileId, FileOp};
+use villein_model::limits::PREVIEW_WAIT;
 
 /// The previews of some entries, one at a time.
 #[derive(Debug)]

@@ -3,9 +3,9 @@
 use super::evidence::Doubt;
 use super::program::Program;
 use super::steps::Reply;
-use crate::config::entry::file::RevisionSource;
-use crate::render::revision::Revision;
+use villein_config::entry::file::RevisionSource;
 use villein_core::time::Instant;
+use villein_model::render::revision::Revision;
 
 /// The questions about the files that have a revision.
 #[derive(Debug, Default)]

@@ -9,11 +9,11 @@ use super::preparation::Preparation;
 use super::program::Program;
 use super::sidecars::{Backup, Sidecar};
 use super::steps::{Change, Event, Existing, FileOutcome, Outcome, Step, Target, Task, Trust};
-use crate::io::{Contents, FileOp};
-use crate::limits::FILE_TRIES;
-use crate::render::revision::Revision;
 use std::path::PathBuf;
 use villein_core::time::Instant;
+use villein_model::io::{Contents, FileOp};
+use villein_model::limits::FILE_TRIES;
+use villein_model::render::revision::Revision;
 
 /// Why a reload fails whatever the files say.
 const LIKELY_CAUSE: &str = "the program is probably not running, or the command is wrong";

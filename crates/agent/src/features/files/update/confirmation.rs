@@ -12,13 +12,13 @@ use super::examination::Examination;
 use super::handover::{Handover, Progress};
 use super::program::{Presence, Program};
 use super::steps::{Event, Step};
-use crate::io::processes::{Gap, Observation};
-use crate::limits::{
+use villein_core::text::Text;
+use villein_core::time::{Duration, Instant};
+use villein_model::io::processes::{Gap, Observation};
+use villein_model::limits::{
     LOAD_WAIT, LOADED_BUSY, LOADED_LINGERING, LOADED_NEW_LISTENER, LOADED_OVERLAP, LOADED_PAUSE_MAX,
     LOADED_STREAK, OBSERVE_PAUSE,
 };
-use villein_core::text::Text;
-use villein_core::time::{Duration, Instant};
 
 #[derive(Debug)]
 pub(super) struct Confirmation {

@@ -1,10 +1,10 @@
 //! What the agent can know about whether a program runs its files.
 
-use crate::io::processes::Gap;
-use crate::limits::LOADED_ANSWER;
-use crate::render::revision::Revision;
 use std::fmt;
 use villein_core::gotext;
+use villein_model::io::processes::Gap;
+use villein_model::limits::LOADED_ANSWER;
+use villein_model::render::revision::Revision;
 
 /// It is displayed as a sentence about "the program".
 #[derive(Clone, Debug, PartialEq, Eq)]

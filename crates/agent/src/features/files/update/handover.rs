@@ -1,13 +1,13 @@
 //! Tells from the processes of HAProxy or nginx what a reload has done.
 //!
 //! A master that loads a file starts new workers, and the earlier ones stop accepting. A master that rejects it reads it, and
-//! keeps its workers. Neither program documents this, so `cli/tests/system/services/handover.rs` tests it with both.
+//! keeps its workers. Neither program documents this, so `e2e/tests/system/services/handover.rs` tests it with both.
 //!
 //! Invariant: a state counts only after a later observation has agreed with it, because an observation is not atomic.
 
-use crate::io::processes::{Family, Gap, Observation, ProcessId, Reader, Worker};
 use std::collections::BTreeSet;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::processes::{Family, Gap, Observation, ProcessId, Reader, Worker};
 
 /// A master that has read this much has read its configuration, and not only messages from its workers.
 const CONFIGURATION_BYTES: u64 = 256;

@@ -50,8 +50,8 @@ use self::batch::{Batch, Cause, Write, Written};
 use self::confirmation::{Conclusion, Confirmation};
 use self::examination::Examination;
 use self::preparation::{Preparation, Prepared};
-use crate::io::processes::Observation;
 use villein_core::time::Instant;
+use villein_model::io::processes::Observation;
 
 /// An update that is under way.
 #[derive(Debug)]

@@ -6,9 +6,9 @@ use super::batch::{Batch, File};
 use super::program::Program;
 use super::sidecars::{Backup, Sidecar, check_command};
 use super::steps::{Event, Purpose, Rendered, Step, Target, Task, Wanted};
-use crate::io::{Contents, FileOp};
-use crate::render::revision::Revision;
 use std::collections::VecDeque;
+use villein_model::io::{Contents, FileOp};
+use villein_model::render::revision::Revision;
 
 #[derive(Debug)]
 pub(super) struct Preparation {

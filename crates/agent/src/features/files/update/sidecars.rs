@@ -2,9 +2,9 @@
 //!
 //! Each name begins with a dot and has an extension of its own, so that no program takes it for one of its files.
 
-use crate::render::template::shell_word;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use villein_model::render::template::shell_word;
 
 /// A kind of such a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

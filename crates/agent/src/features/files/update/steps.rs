@@ -1,14 +1,14 @@
 //! What an update and its driver tell each other.
 
 use super::evidence::ReloadFault;
-use crate::config::entry::file::{FileRule, Plan, RevisionSource};
-use crate::io::FileOp;
-use crate::io::ownership::Ownership;
-use crate::io::processes::Observation;
-use crate::render::revision::Revision;
 use std::path::{Path, PathBuf};
+use villein_config::entry::file::{FileRule, Plan, RevisionSource};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+use villein_model::io::FileOp;
+use villein_model::io::ownership::Ownership;
+use villein_model::io::processes::Observation;
+use villein_model::render::revision::Revision;
 
 /// What holds for all files of an update.
 #[derive(Clone, Debug)]

@@ -1,12 +1,12 @@
 //! Updates on a disk in memory, for a program that the agent cannot observe. `cargo xtask sim files` searches the other cases.
 
 use super::*;
-use crate::config::entry::file::Plan;
-use crate::io::FileOp;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use villein_config::entry::file::Plan;
+use villein_model::io::FileOp;
 
 /// Files, and a program that has read some of them.
 #[derive(Clone, Debug, Default)]

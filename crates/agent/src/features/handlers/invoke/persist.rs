@@ -5,16 +5,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::config::entry::handler::Handler;
 use crate::cx::Cx;
 use crate::cx::faults::{FailedFile, Fault};
 use crate::features::handlers::events_file::{self, Mark, Record};
 use crate::features::handlers::script::Job;
-use crate::io::{ChildId, Process};
-use crate::limits::{EVENTS_FILE_BYTES, EVENTS_FILE_DEAD, EVENTS_FILE_RETRY};
+use villein_config::entry::handler::Handler;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::io::{ChildId, Process};
+use villein_model::limits::{EVENTS_FILE_BYTES, EVENTS_FILE_DEAD, EVENTS_FILE_RETRY};
 
 /// Writer of the events file.
 #[derive(Debug)]

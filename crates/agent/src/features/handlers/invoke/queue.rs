@@ -4,18 +4,18 @@
 //! events only when no others wait.
 
 use super::coalesce::{self, fold};
-use crate::config::entry::handler::Handler;
 use crate::cx::Cx;
 use crate::cx::throttle::Throttle;
 use crate::features::handlers::report::{Exit, HandlerCounts};
 use crate::features::handlers::script::Job;
-use crate::limits::{HANDLER_EVENT_OVERHEAD, HANDLER_MEMBER_EVENTS, HANDLER_QUEUE_BYTES};
-use crate::text::escape;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
+use villein_config::entry::handler::Handler;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
+use villein_model::limits::{HANDLER_EVENT_OVERHEAD, HANDLER_MEMBER_EVENTS, HANDLER_QUEUE_BYTES};
+use villein_model::text::escape;
 
 /// A handler with its waiting events.
 #[derive(Debug)]

@@ -7,18 +7,18 @@
 use super::Handlers;
 use super::queue::Waiting;
 use super::run::Run;
-use crate::config::entry::handler::Handler;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use crate::features::handlers::events_file::{self, Kept, Script};
 use crate::features::handlers::script::Job;
-use crate::io::Process;
-use crate::limits::HANDLER_INTERRUPTIONS;
-use crate::model::service::Health;
-use crate::text::escape;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use villein_config::entry::handler::Handler;
 use villein_core::note::Level;
+use villein_model::io::Process;
+use villein_model::limits::HANDLER_INTERRUPTIONS;
+use villein_model::service::Health;
+use villein_model::text::escape;
 
 impl Handlers {
     /// Takes over what the events file says, and keeps events from now on. Scripts that still run are waited for. Then

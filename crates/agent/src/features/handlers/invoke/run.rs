@@ -3,20 +3,20 @@
 //! Invariant: a script that has timed out counts as failed, whatever its exit status.
 
 use super::queue::Waiting;
-use crate::config::entry::handler::Handler;
 use crate::cx::Cx;
 use crate::cx::child::output::explained;
 use crate::cx::child::timeout::{Enforced, Limit, failure, redacted};
 use crate::features::handlers::report::Exit;
 use crate::features::handlers::responses::HandlerOutput;
 use crate::features::handlers::script::Asked;
-use crate::io::{ChildId, ChildStatus, Process};
-use crate::limits::{HANDLER_SLOW, HANDLER_STILL_RUNNING};
-use crate::text::escape;
 use std::sync::Arc;
+use villein_config::entry::handler::Handler;
 use villein_core::gotext::duration;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
+use villein_model::io::{ChildId, ChildStatus, Process};
+use villein_model::limits::{HANDLER_SLOW, HANDLER_STILL_RUNNING};
+use villein_model::text::escape;
 
 /// A running script.
 #[derive(Debug)]

@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::saved::{Author, Origin, SavedDrain, SavedService};
 use super::timer::{Now, Timer};
-use crate::config::entry::service::{ServiceRule, Source};
-use crate::limits::{ABSENT_DRAIN, ABSENT_DRAINS};
-use crate::model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK, Removal};
-use crate::model::service::ServiceName;
+use villein_config::entry::service::{ServiceRule, Source};
 use villein_core::time::Duration;
+use villein_model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK, Removal};
+use villein_model::limits::{ABSENT_DRAIN, ABSENT_DRAINS};
+use villein_model::service::ServiceName;
 
 /// Precedes the name of a service in the snapshot if its drain outlasts its instances.
 const LASTING: char = '*';

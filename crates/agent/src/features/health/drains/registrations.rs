@@ -8,9 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Drains;
-use crate::config::entry::service::ServiceRule;
 use crate::features::health::saved::{Origin, SavedDrain};
-use crate::model::drain::DrainKind;
+use villein_config::entry::service::ServiceRule;
+use villein_model::drain::DrainKind;
 
 impl Drains {
     /// Keeps each drain with its instance, although a registration elsewhere has the ID under which it is stored.

@@ -1,15 +1,16 @@
 //! How long drains last: through absences, restarts, boots, steps of the clock and upgrades.
 
 use super::*;
-use crate::config::Settings;
-use crate::config::entry::registration;
-use crate::config::entry::service::ReportedState;
 use crate::cx::testing::{CLIENT, TestCx};
 use crate::features::health::{Health, Input};
-use crate::io::{Action, FileContents, FileOp};
-use crate::model::service::State;
+use crate::io::Action;
+use villein_config::Settings;
+use villein_config::entry::registration;
+use villein_config::entry::service::ReportedState;
 use villein_core::snapshot::Restored;
 use villein_core::time::Instant;
+use villein_model::io::{FileContents, FileOp};
+use villein_model::service::State;
 use villein_rpc::instances::Register;
 
 const DB: &str = r#"{"services": [{"name": "db", "port": 1}]}"#;
@@ -137,7 +138,7 @@ fn registration_drain_outlasts_absence_and_boot_but_not_deregistration() {
 }
 
 fn twin(id: &str, instance: &str) -> ServiceRule {
-    let twin = crate::model::service::twin::Twin::first(instance);
+    let twin = villein_model::service::twin::Twin::first(instance);
     ServiceRule { twin: Some(twin), ..registered("web", id) }
 }
 

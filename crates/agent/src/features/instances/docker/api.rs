@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::limits::HTTP_HEADERS;
-use crate::text::escape;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
+use villein_model::limits::HTTP_HEADERS;
+use villein_model::text::escape;
 
 /// The events that can change an instance. The `exec` events of each `HEALTHCHECK` are not among them.
 const EVENTS: [&str; 10] =

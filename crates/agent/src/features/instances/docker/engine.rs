@@ -13,14 +13,14 @@ use super::api::{self, Config, Daemon, Details, Event, Image, LibpodDetails, Que
 use super::container::Container;
 use super::labels::{self, Labels};
 use crate::cx::Cx;
-use crate::limits::{
+use villein_core::note::Level;
+use villein_core::time::Instant;
+use villein_model::drain::{Removal, fingerprint};
+use villein_model::limits::{
     DOCKER_LAST_PING, DOCKER_LINGER, DOCKER_LISTING, DOCKER_RESPONSE, DOCKER_RETRY, DOCKER_STOPPING,
     DOCKER_TIMEOUT, PODMAN_LISTING,
 };
-use crate::model::drain::{Removal, fingerprint};
-use crate::text::escape;
-use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_model::text::escape;
 
 /// What is known of one daemon, and the conversation with it.
 #[derive(Debug, Default)]

@@ -23,13 +23,13 @@ use self::container::Container;
 use self::engine::Engine;
 use super::admission::Candidate;
 use super::retired::next_search;
-use crate::config::entry::docker::DockerRule;
 use crate::cx::Cx;
-use crate::model::drain::{Removal, fingerprint};
-use crate::model::service::Instance;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use villein_config::entry::docker::DockerRule;
 use villein_core::time::Instant;
+use villein_model::drain::{Removal, fingerprint};
+use villein_model::service::Instance;
 
 /// The labels of images, by their IDs. Docker may drop an image that a running container still uses.
 pub(super) type SavedImages = BTreeMap<String, Config>;

@@ -6,12 +6,12 @@ use super::api::{Binding, Config, Details};
 pub use super::labels::RECREATE;
 use super::labels::{Labels, Lint, Plan, label_of};
 use super::ports::Ports;
-use crate::config::entry::registration;
-use crate::config::entry::service::{ReportedState, Source};
-use crate::model::traefik::Objects;
 use serde::Deserialize;
 use serde_json::Value;
 use std::net::IpAddr;
+use villein_config::entry::registration;
+use villein_config::entry::service::{ReportedState, Source};
+use villein_model::traefik::Objects;
 
 /// The result of [`preview`]. All of it is empty for a container without labels.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 //! Invariant: no tag is lost. Templates find the first value of a name under that name. The other values are stored whole,
 //! in the form that the Consul API lists as it was written.
 
-use crate::model::service::consul_check::ESCAPED_TAG;
-use crate::model::tags::is_reserved;
 use villein_core::member::Tags;
 use villein_core::text::Text;
+use villein_model::service::consul_check::ESCAPED_TAG;
+use villein_model::tags::is_reserved;
 
 pub(super) fn parse(list: &str) -> Tags {
     let mut tags = Tags::default();

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::entry::check::Method;
-use crate::config::entry::service::Source;
 use crate::cx::effect::{Effect, ListPart};
 use crate::features::instances::Input;
 use crate::features::instances::tests::Host;
 use crate::io::Action;
-use crate::limits::DOCKER_LISTING;
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use villein_config::entry::check::Method;
+use villein_config::entry::service::Source;
+use villein_model::limits::DOCKER_LISTING;
 
 const ON: &str = r#"{"docker": true}"#;
 
@@ -717,7 +717,7 @@ proptest! {
             0..5,
         ),
     ) {
-        use crate::config::entry::check::Method;
+        use villein_config::entry::check::Method;
         let site = Site::new(ON, [running("a", &labelled.join(" "), "80=0.0.0.0:9000")], "");
         for rule in site.host.discovered.iter().flatten() {
             let is_own = match &rule.checks[0].method {

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::labels::Lint;
 use super::ports::{Obstacle, Port, Ports};
-use crate::model::traefik::{DOCKER, ENABLE, Key};
 use villein_core::member::Tags;
 use villein_core::text::Text;
+use villein_model::traefik::{DOCKER, ENABLE, Key};
 use villein_rpc::instances::Register;
 
 const PORT: &str = "loadbalancer.server.port";

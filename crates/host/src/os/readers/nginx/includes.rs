@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use villein_agent::io::processes::Gap;
+use villein_model::io::processes::Gap;
 
 /// Searches the main file and all that it includes for a wanted file.
 pub(crate) fn search(root: &mut Root, main: &Path, wanted: &BTreeSet<Inode>) -> Result<Inclusion, Gap> {

@@ -12,7 +12,7 @@ use std::io::{self, Read};
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use villein_agent::io::processes::Gap;
+use villein_model::io::processes::Gap;
 
 /// The built-in paths of executables, by their inode and the time of its last change.
 #[derive(Debug, Default)]

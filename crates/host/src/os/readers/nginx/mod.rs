@@ -8,7 +8,7 @@ pub(super) use main_file::Builds;
 
 use super::table::Candidate;
 use crate::limits;
-use villein_agent::io::processes::{Family, Worker};
+use villein_model::io::processes::{Family, Worker};
 
 #[derive(Debug, PartialEq, Eq)]
 enum Title<'a> {
