@@ -15,7 +15,7 @@ use villein_config::entry::check::{CheckRule, CheckTarget, Method, Url};
 use villein_config::entry::file::Probing;
 use villein_core::note::Level;
 use villein_core::time::Instant;
-use villein_model::io::{ChildId, ChildStatus};
+use villein_model::io::{ChildId, ChildStatus, ProbeError};
 use villein_model::limits::{
     BACKEND_FAILURES, BACKEND_INTERVAL, BACKEND_PAUSE, BACKEND_PROBES, BACKEND_RECHECK, BACKEND_RETRY,
     BACKEND_TIMEOUT,
@@ -155,11 +155,11 @@ impl Backends {
         &mut self,
         is_ban: bool,
         cx: &mut Cx<'_>,
-        mut result_of: impl FnMut(&mut Trial, &mut Cx<'_>) -> Option<Result<(), String>>,
+        mut result_of: impl FnMut(&mut Trial, &mut Cx<'_>) -> Option<Result<(), ProbeError>>,
     ) {
         for mut attempt in std::mem::take(&mut self.running) {
             match result_of(&mut attempt.trial, cx) {
-                Some(result) => self.count(attempt, result, is_ban, cx),
+                Some(result) => self.count(attempt, result.map_err(|error| error.message), is_ban, cx),
                 None => self.running.push(attempt),
             }
         }

@@ -18,7 +18,7 @@ use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_model::io::tls::Validity;
-use villein_model::io::{ChildId, ChildStatus};
+use villein_model::io::{ChildId, ChildStatus, ProbeError};
 use villein_model::limits::{CHECK_FLAPPING, SITE_HOSTS};
 use villein_model::out_of_service;
 use villein_model::presence::Presence;
@@ -53,7 +53,7 @@ struct Target {
     /// A bit for each recent run, the latest lowest. It is set if the run failed right after a success.
     onsets: u64,
     /// The beginning of the latest failures, and the last error.
-    last_failure: Option<(Instant, String)>,
+    last_failure: Option<(Instant, ProbeError)>,
     certificate: Option<Validity>,
 }
 
@@ -63,11 +63,11 @@ pub(crate) enum Verdict<'a> {
     Up,
     /// It keeps failing and recovering, as when one of several backends is broken.
     Intermittent {
-        why: &'a str,
+        why: &'a ProbeError,
     },
     Down {
         since: Instant,
-        why: &'a str,
+        why: &'a ProbeError,
     },
 }
 
@@ -220,7 +220,7 @@ impl Site {
     fn collect(
         &mut self,
         cx: &mut Cx<'_>,
-        mut result_of: impl FnMut(&mut Trial, &mut Cx<'_>) -> Option<Result<(), String>>,
+        mut result_of: impl FnMut(&mut Trial, &mut Cx<'_>) -> Option<Result<(), ProbeError>>,
     ) {
         let rule = &self.check.rule;
         if let Some(result) = self.own.running.as_mut().and_then(|trial| result_of(trial, cx)) {
@@ -254,7 +254,7 @@ impl Target {
         self.running = Some(Trial::start(ChildOwner::Sites, rule, Vec::new(), cx));
     }
 
-    fn count(&mut self, result: Result<(), String>, rule: &CheckRule, now: Instant) {
+    fn count(&mut self, result: Result<(), ProbeError>, rule: &CheckRule, now: Instant) {
         let seen = self.running.take().and_then(|trial| trial.certificate());
         if seen.is_some() || self.is_down(rule) {
             self.certificate = seen;

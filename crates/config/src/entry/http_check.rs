@@ -190,7 +190,7 @@ mod tests {
         let Method::Http(url, http) = &rules[0].checks[0].method else { panic!("it is an HTTP check") };
         let mut reader = ResponseReader::default();
         reader.feed(response.replace('|', "\r\n").as_bytes());
-        let result = reader.finish().and_then(|line| http.judge(&line));
+        let result = reader.finish().map_err(|error| error.message).and_then(|line| http.judge(&line));
         let result = result.map_or_else(|why| format!("fails: {why}"), |()| "passes".to_owned());
         format!("{} {result}", http.request(url, OWN).replace("\r\n", "|"))
     }

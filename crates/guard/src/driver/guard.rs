@@ -29,8 +29,8 @@ use villein_client::{AgentAddress, Failure, connect, warn};
 use villein_config::guard::protocol::{CheckMethod, DUTY, DutySpec, Tls};
 use villein_config::guard::{GuardSpec, LEASE_NAME, Nanos, ORDER};
 use villein_host::children::probe::{Probed, perform as probe, perform_url as probe_url};
-use villein_model::io::Probe;
 use villein_model::io::probe::UrlProbe;
+use villein_model::io::{Probe, ProbeError};
 use villein_model::text::escape;
 use villein_rpc::request::Ability;
 use villein_rpc::response::Parting;
@@ -234,7 +234,7 @@ impl Guard {
                     if self.probe == (number, true) =>
                 {
                     self.probe.1 = false;
-                    self.drive(GuardInput::Probed(result, certificate));
+                    self.drive(GuardInput::Probed(result.map_err(|error| error.message), certificate));
                 }
                 GuardEvent::Probed(..) => {}
             }
@@ -485,7 +485,8 @@ impl Guard {
             thread::Builder::new().name("probe".to_owned()).spawn(run)
         });
         if let Err(error) = started {
-            self.sender.send(GuardEvent::Probed(number, Err(villein_rpc::system::os_words(&error)).into()));
+            let error = ProbeError::other(villein_rpc::system::os_words(&error));
+            self.sender.send(GuardEvent::Probed(number, Err(error).into()));
         }
     }
 

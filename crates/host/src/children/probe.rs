@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use villein_model::io::http_response::ResponseReader;
 use villein_model::io::probe::{UrlProbe, is_link_local};
 use villein_model::io::tls::Validity;
-use villein_model::io::{ChildId, ChildStatus, Probe};
+use villein_model::io::{ChildId, ChildStatus, Probe, ProbeError, ProbeErrorKind};
 use villein_rpc::system::os_words;
 
 /// Performs a probe. Returns what it has found, or why it has failed.
-pub fn perform(probe: &Probe) -> Result<Vec<u8>, String> {
+pub fn perform(probe: &Probe) -> Result<Vec<u8>, ProbeError> {
     let Probe::Connect { host, port, request, longest } = probe;
     let mut stream = connect(host, *port, false, Instant::now() + *longest)?;
     Exchange::new(request).run(&mut stream)
@@ -25,13 +25,13 @@ pub fn perform(probe: &Probe) -> Result<Vec<u8>, String> {
 #[derive(Debug)]
 pub struct Probed {
     /// Its output, or why it has failed.
-    pub result: Result<Vec<u8>, String>,
+    pub result: Result<Vec<u8>, ProbeError>,
     /// The certificate that it has verified, or refused as expired.
     pub certificate: Option<Validity>,
 }
 
-impl From<Result<Vec<u8>, String>> for Probed {
-    fn from(result: Result<Vec<u8>, String>) -> Probed {
+impl From<Result<Vec<u8>, ProbeError>> for Probed {
+    fn from(result: Result<Vec<u8>, ProbeError>) -> Probed {
         Probed { result, certificate: None }
     }
 }
@@ -43,10 +43,10 @@ pub fn perform_url(probe: &UrlProbe) -> Probed {
     Probed { result, certificate }
 }
 
-fn request(probe: &UrlProbe, certificate: &mut Option<Validity>) -> Result<Vec<u8>, String> {
+fn request(probe: &UrlProbe, certificate: &mut Option<Validity>) -> Result<Vec<u8>, ProbeError> {
     let end = Instant::now() + probe.longest;
     let mut attempts = probe.hosts.iter().map(|host| connect(host, probe.port, probe.avoids_link_local, end));
-    let first = attempts.next().ok_or("the check has no host")?;
+    let first = attempts.next().ok_or_else(|| ProbeError::other("the check has no host"))?;
     let mut stream = first.or_else(|why| attempts.find_map(Result::ok).ok_or(why))?;
     if probe.reads_greeting {
         return Ok(stream.greeting());
@@ -55,7 +55,9 @@ fn request(probe: &UrlProbe, certificate: &mut Option<Validity>) -> Result<Vec<u
     match &probe.tls_name {
         Some(name) => {
             let options = TlsOptions { skip_verify: probe.tls_skip_verify, is_http2: probe.grpc.is_some() };
-            exchange.run(&mut tls::connect(stream, name, options, certificate)?)
+            let mut stream = tls::connect(stream, name, options, certificate)
+                .map_err(|why| ProbeError::new(ProbeErrorKind::Tls, why))?;
+            exchange.run(&mut stream)
         }
         None => exchange.run(&mut stream),
     }
@@ -75,28 +77,53 @@ pub(super) fn plain_address(probe: &UrlProbe) -> Option<SocketAddr> {
 }
 
 /// The agent gets the result of a probe as that of a child.
-pub(super) fn arrival(id: ChildId, result: Result<Vec<u8>, String>) -> Arrival {
-    let status = ChildStatus::Exited(result.is_err().into());
-    let output = result.unwrap_or_else(String::into_bytes);
+pub(super) fn arrival(id: ChildId, result: Result<Vec<u8>, ProbeError>) -> Arrival {
+    let (status, output) = match result {
+        Ok(output) => (ChildStatus::Exited(0), output),
+        Err(ProbeError { kind, message }) => (ChildStatus::ProbeFailed(kind), message.into_bytes()),
+    };
     Arrival::ChildExited { id, status, output_total: output.len() as u64, output }
 }
 
+/// The error of an established connection.
+pub(super) fn stream_error(error: &io::Error) -> ProbeError {
+    // TLS can fail after its handshake, and then passes its own error through the stream.
+    if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<ProbeError>()) {
+        return error.clone();
+    }
+
+    let kind = match error.kind() {
+        ErrorKind::ConnectionRefused => ProbeErrorKind::Refused,
+        ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => ProbeErrorKind::Unreachable,
+        ErrorKind::TimedOut => ProbeErrorKind::TimedOut,
+        _ => ProbeErrorKind::Other,
+    };
+    ProbeError::new(kind, os_words(error))
+}
+
+/// The error of an attempt to connect. Its message names the address.
+pub(super) fn connect_error(addr: SocketAddr, error: &io::Error) -> ProbeError {
+    let ProbeError { kind, message } = stream_error(error);
+    ProbeError::new(kind, format!("{addr}: {message}"))
+}
+
 /// Connects, and fails if the other side closes the connection at once, as a proxy does that finds nothing behind it.
-pub(crate) fn accepts(addr: SocketAddr, longest: Duration) -> Result<(), String> {
-    let failed = |error: io::Error| format!("{addr}: {}", os_words(&error));
+pub(crate) fn accepts(addr: SocketAddr, longest: Duration) -> Result<(), ProbeError> {
+    let failed = |error: io::Error| connect_error(addr, &error);
     let mut stream = TcpStream::connect_timeout(&addr, longest).map_err(failed)?;
     stream.set_read_timeout(Some(limits::PROBE_LINGER.min(longest / 2))).map_err(failed)?;
     match stream.read(&mut [0]).map_err(|error| error.kind()) {
-        Ok(0) | Err(ErrorKind::ConnectionReset) => {
-            Err(format!("{addr}: nothing listens behind the published port; does the server bind 0.0.0.0?"))
-        }
+        Ok(0) | Err(ErrorKind::ConnectionReset) => Err(ProbeError::other(format!(
+            "{addr}: nothing listens behind the published port; does the server bind 0.0.0.0?"
+        ))),
         _ => Ok(()),
     }
 }
 
 /// One line for each socket that listens on one of these ports.
-pub(crate) fn listeners(ports: &[u16]) -> Result<Vec<u8>, String> {
-    let all = listening::on_ports(ports).map_err(|error| format!("/proc/net: {}", os_words(&error)))?;
+pub(crate) fn listeners(ports: &[u16]) -> Result<Vec<u8>, ProbeError> {
+    let all = listening::on_ports(ports)
+        .map_err(|error| ProbeError::other(format!("/proc/net: {}", os_words(&error))))?;
     Ok(all.iter().map(|addr| addr.to_string() + "\n").collect::<String>().into_bytes())
 }
 
@@ -186,10 +213,10 @@ impl Exchange {
     }
 
     /// The status line, and after it the wanted detail, if there is one. For gRPC, the serving status.
-    pub(super) fn finish(self) -> Result<Vec<u8>, String> {
+    pub(super) fn finish(self) -> Result<Vec<u8>, ProbeError> {
         let (reader, detail) = match self.response {
             Reader::Http { reader, detail } => (reader, detail),
-            Reader::Grpc(call) => return call.finish(),
+            Reader::Grpc(call) => return call.finish().map_err(ProbeError::other),
         };
         let detail = match detail {
             Detail::Nothing => Vec::new(),
@@ -200,20 +227,21 @@ impl Exchange {
         Ok(if detail.is_empty() { status } else { [status, detail].join(&b'\n') })
     }
 
-    fn run(mut self, stream: &mut (impl Read + Write)) -> Result<Vec<u8>, String> {
-        self.advance(stream).map_err(|error| os_words(&error))?;
+    fn run(mut self, stream: &mut (impl Read + Write)) -> Result<Vec<u8>, ProbeError> {
+        self.advance(stream).map_err(|error| stream_error(&error))?;
         self.finish()
     }
 }
 
 /// Tries each address of the host.
-fn connect(host: &str, port: u16, avoids_link_local: bool, end: Instant) -> Result<Connection, String> {
-    let mut failure = format!("{host} has a link-local address, which a registered check cannot probe");
-    let all = resolve::lookup(host, port)?.into_iter();
-    for addr in all.filter(|addr| !(avoids_link_local && is_link_local(addr.ip()))) {
+fn connect(host: &str, port: u16, avoids_link_local: bool, end: Instant) -> Result<Connection, ProbeError> {
+    let mut failure =
+        ProbeError::other(format!("{host} has a link-local address, which a registered check cannot probe"));
+    let all = resolve::lookup(host, port).map_err(|why| ProbeError::new(ProbeErrorKind::Lookup, why))?;
+    for addr in all.into_iter().filter(|addr| !(avoids_link_local && is_link_local(addr.ip()))) {
         match left(end).and_then(|left| TcpStream::connect_timeout(&addr, left)) {
             Ok(stream) => return Ok(Connection { stream, end }),
-            Err(error) => failure = format!("{addr}: {}", os_words(&error)),
+            Err(error) => failure = connect_error(addr, &error),
         }
     }
     Err(failure)
@@ -270,7 +298,7 @@ mod tests {
     use super::*;
     use std::net::{TcpListener, UdpSocket};
 
-    fn found(probe: &Probe) -> Result<String, String> {
+    fn found(probe: &Probe) -> Result<String, ProbeError> {
         perform(probe).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
     }
 
@@ -299,7 +327,7 @@ mod tests {
         // A thread that is slow to close looks like a server.
         let why =
             std::iter::repeat_with(|| accepts(addr, Duration::from_mins(3))).take(100).find_map(Result::err);
-        assert!(why.is_some_and(|why| why.contains("nothing listens behind the published port")));
+        assert!(why.is_some_and(|why| why.message.contains("nothing listens behind the published port")));
     }
 
     #[test]
@@ -344,7 +372,7 @@ mod tests {
         let complete = "HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
         for (response, time, expected) in [
             (complete, Duration::from_mins(3), "Ok(\"HTTP/1.1 200 OK\")"),
-            (&complete[..complete.len() - 1], Duration::from_millis(500), "time"),
+            (&complete[..complete.len() - 1], Duration::from_millis(500), "kind: TimedOut"),
         ] {
             std::thread::scope(|scope| {
                 scope.spawn(|| {
@@ -356,9 +384,29 @@ mod tests {
                 assert!(found.contains(expected), "{found}");
             });
         }
-        assert!(
-            found(&probe("127.61.0.4", Duration::from_mins(3)))
-                .is_err_and(|why| why.ends_with("connection refused"))
-        );
+
+        let refused =
+            ProbeError::new(ProbeErrorKind::Refused, format!("127.61.0.4:{port}: connection refused"));
+        assert_eq!(found(&probe("127.61.0.4", Duration::from_mins(3))), Err(refused));
+
+        // This text cannot be a name, so no name server is asked.
+        let unresolved = ProbeError::new(ProbeErrorKind::Lookup, "lookup no name: no such host");
+        assert_eq!(found(&probe("no name", Duration::from_mins(3))), Err(unresolved));
+    }
+
+    #[test]
+    fn errors_of_the_system_have_their_kinds() {
+        for (errno, kind) in [
+            (nix::libc::ECONNREFUSED, ProbeErrorKind::Refused),
+            (nix::libc::EHOSTUNREACH, ProbeErrorKind::Unreachable),
+            (nix::libc::ENETUNREACH, ProbeErrorKind::Unreachable),
+            (nix::libc::ETIMEDOUT, ProbeErrorKind::TimedOut),
+            (nix::libc::ECONNRESET, ProbeErrorKind::Other),
+        ] {
+            assert_eq!(stream_error(&io::Error::from_raw_os_error(errno)).kind, kind);
+        }
+
+        let alert = ProbeError::new(ProbeErrorKind::Tls, "TLS: the server wants a certificate");
+        assert_eq!(stream_error(&io::Error::new(ErrorKind::InvalidData, alert.clone())), alert);
     }
 }

@@ -14,8 +14,7 @@ use std::io::{self, ErrorKind, PipeReader, PipeWriter, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
-use villein_model::io::ChildId;
-use villein_rpc::system::os_words;
+use villein_model::io::{ChildId, ProbeError};
 
 /// A probe that has not started.
 #[derive(Debug)]
@@ -164,11 +163,11 @@ fn connect(addr: SocketAddr) -> io::Result<TcpStream> {
     }
 }
 
-fn output(check: Check, result: io::Result<()>) -> Result<Vec<u8>, String> {
+fn output(check: Check, result: io::Result<()>) -> Result<Vec<u8>, ProbeError> {
     match result {
         Ok(()) => check.exchange.finish(),
-        Err(error) if check.exchange.awaits_response() => Err(os_words(&error)),
-        Err(error) => Err(format!("{}: {}", check.addr, os_words(&error))),
+        Err(error) if check.exchange.awaits_response() => Err(probe::stream_error(&error)),
+        Err(error) => Err(probe::connect_error(check.addr, &error)),
     }
 }
 
@@ -179,7 +178,9 @@ mod tests {
     use futures_lite::future::block_on;
     use std::net::TcpListener;
     use std::time::Duration;
-    use villein_model::io::ChildStatus;
+    use villein_model::io::{ChildStatus, ProbeErrorKind};
+
+    const PASSED: ChildStatus = ChildStatus::Exited(0);
 
     const LONG: Duration = Duration::from_mins(3);
 
@@ -193,12 +194,12 @@ mod tests {
         prober.wake();
     }
 
-    fn next(inbox: &mut Inbox) -> (u64, bool, String) {
+    fn next(inbox: &mut Inbox) -> (u64, ChildStatus, String) {
         block_on(inbox.ready());
         let Some(Arrival::ChildExited { id, status, output, .. }) = inbox.take() else {
             panic!("no probe has ended")
         };
-        (id.0, status == ChildStatus::Exited(0), String::from_utf8_lossy(&output).into_owned())
+        (id.0, status, String::from_utf8_lossy(&output).into_owned())
     }
 
     #[test]
@@ -212,18 +213,29 @@ mod tests {
         stalled.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\no").expect("the probe reads");
 
         begin(&mut prober, 2, addr, "", LONG);
-        assert_eq!(next(&mut inbox), (2, true, String::new()));
+        assert_eq!(next(&mut inbox), (2, PASSED, String::new()));
         let closed = SocketAddr::from(([127, 61, 0, 7], addr.port()));
         for request in ["", "?"] {
             begin(&mut prober, 3, closed, request, LONG);
-            assert_eq!(next(&mut inbox), (3, false, format!("{closed}: connection refused")));
+            assert_eq!(
+                next(&mut inbox),
+                (
+                    3,
+                    ChildStatus::ProbeFailed(ProbeErrorKind::Refused),
+                    format!("{closed}: connection refused")
+                )
+            );
         }
         begin(&mut prober, 4, addr, "?", Duration::from_millis(50));
-        assert!(matches!(next(&mut inbox), (4, false, why) if why.contains("time")));
+        assert!(
+            matches!(next(&mut inbox), (4, ChildStatus::ProbeFailed(ProbeErrorKind::TimedOut), why) if why.contains("time"))
+        );
         push(&mut prober, 5, Task::ListListeners(vec![addr.port()]));
-        assert!(matches!(next(&mut inbox), (5, true, all) if all.contains(&format!("{addr}\n"))));
+        assert!(
+            matches!(next(&mut inbox), (5, ChildStatus::Exited(0), all) if all.contains(&format!("{addr}\n")))
+        );
 
         stalled.write_all(b"k").expect("the probe reads");
-        assert_eq!(next(&mut inbox), (1, true, "HTTP/1.1 200 OK".to_owned()));
+        assert_eq!(next(&mut inbox), (1, PASSED, "HTTP/1.1 200 OK".to_owned()));
     }
 }

@@ -19,6 +19,7 @@ use std::io::{self, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use villein_model::io::tls::Validity;
+use villein_model::io::{ProbeError, ProbeErrorKind};
 use villein_rpc::system::os_words;
 
 /// The first second of the year 10000, which no certificate can name.
@@ -92,7 +93,10 @@ struct Connection<S: Read + Write>(StreamOwned<ClientConnection, S>);
 
 fn explained(error: io::Error) -> io::Error {
     match cause(&error) {
-        Some(refusal) => io::Error::new(error.kind(), format!("TLS: {}", explain(refusal, Peer::Server))),
+        Some(refusal) => {
+            let message = format!("TLS: {}", explain(refusal, Peer::Server));
+            io::Error::new(error.kind(), ProbeError::new(ProbeErrorKind::Tls, message))
+        }
         None => error,
     }
 }

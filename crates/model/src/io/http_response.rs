@@ -6,28 +6,27 @@
 //! `httparse` does not read the head, because a check accepts any HTTP version and malformed headers, and must report the
 //! first line of a server that speaks another protocol.
 
-use super::PROBE_ANSWER;
 use super::probe::PROBE_BODY;
+use super::{PROBE_ANSWER, ProbeError, ProbeErrorKind};
 use crate::limits::{CHECK_HEADER, CHECK_RESPONSE, REDIRECT_SHOWN};
 
 const CUT_OFF: &str = "the connection was closed in the middle of the response";
 
-/// What surrounds the status in the output of a probe that has not found its text.
-pub const LACKING_START: &str = "the response has the status ";
-pub const LACKING_END: &str = ", and lacks the text of 'contains'";
-
-/// What follows that output if the body has a `Content-Encoding`.
-pub const COMPRESSED: &str = "; its body is compressed";
-
-/// What precedes the target of a redirect, which ends the reason of a failure.
-pub const REDIRECTS_TO: &str = "; it redirects to ";
-
-/// The end of the reason why a response fails; empty unless it is a redirect. Every user may read it, so it lacks the
-/// target's credentials and query.
-pub fn redirect_note(status_line: &[u8], location: &[u8]) -> String {
-    if location.is_empty() || !matches!(status(status_line), Some(300..=399)) {
-        return String::new();
+/// Turns the error of a response into that of a redirect, if the response is one.
+pub fn with_redirect(error: ProbeError, status_line: &[u8], location: &[u8]) -> ProbeError {
+    if !matches!(status(status_line), Some(300..=399)) {
+        return error;
     }
+    let target = public_target(location);
+    if target.is_empty() {
+        return error;
+    }
+    let message = format!("{error}; it redirects to {target}");
+    ProbeError::new(ProbeErrorKind::Redirect { target }, message)
+}
+
+/// The header `Location` as every user may read it: short, printable, and without its credentials and query.
+fn public_target(location: &[u8]) -> String {
     let page =
         location.split(|byte| !byte.is_ascii_graphic() || b"?#;'".contains(byte)).next().unwrap_or_default();
     let mut page = String::from_utf8_lossy(page).into_owned();
@@ -37,7 +36,7 @@ pub fn redirect_note(status_line: &[u8], location: &[u8]) -> String {
         page.replace_range(start..=start + end, "");
     }
     page.truncate(REDIRECT_SHOWN);
-    if page.is_empty() { String::new() } else { format!("{REDIRECTS_TO}{page}") }
+    page
 }
 
 /// An incremental reader of one response. Interim responses (1xx) are skipped.
@@ -146,20 +145,27 @@ impl ResponseReader {
 
     /// Returns the final status line, or the first line of a response that is not HTTP. Call it when no more bytes are
     /// needed or the connection has closed. `Err` says why the response is incomplete, or that it lacks the expected text.
-    pub fn finish(self) -> Result<Vec<u8>, String> {
+    pub fn finish(self) -> Result<Vec<u8>, ProbeError> {
         match self.part {
             Part::Done | Part::UntilClose => match status(&self.status_line) {
-                Some(code) if self.search.is_some_and(|search| !search.is_found()) => {
-                    let redirect = redirect_note(&self.status_line, &self.location);
-                    let compressed = if self.is_compressed { COMPRESSED } else { "" };
-                    Err(format!("{LACKING_START}{code}{LACKING_END}{compressed}{redirect}"))
+                Some(code) if self.search.as_ref().is_some_and(|search| !search.is_found()) => {
+                    Err(self.missing_text(code))
                 }
                 _ => Ok(self.status_line),
             },
-            Part::Failed(why) => Err(why.to_owned()),
+            Part::Failed(why) => Err(ProbeError::other(why)),
             Part::StatusLine if !self.line.starts_with(b"HTTP/") => Ok(self.line),
-            _ => Err(CUT_OFF.to_owned()),
+            _ => Err(ProbeError::other(CUT_OFF)),
         }
+    }
+
+    fn missing_text(&self, status: u16) -> ProbeError {
+        let mut message = format!("the response has the status {status}, and lacks the text of 'contains'");
+        if self.is_compressed {
+            message.push_str("; its body is compressed");
+        }
+        let kind = ProbeErrorKind::MissingText { status, is_compressed: self.is_compressed };
+        with_redirect(ProbeError::new(kind, message), &self.status_line, &self.location)
     }
 
     fn end_line(&mut self) -> Part {
@@ -247,7 +253,7 @@ mod tests {
             let mut reader = ResponseReader::default();
             reader.feed(head.as_bytes());
             while reader.feed(endless.as_bytes()) {}
-            assert_eq!(reader.finish(), expected.map_err(str::to_owned));
+            assert_eq!(reader.finish(), expected.map_err(ProbeError::other));
         }
     }
 

@@ -16,7 +16,7 @@ pub mod tls;
 pub use self::conn::{Caller, Conn, ConnEvent, ConnOp};
 pub use self::file::{Contents, FileContents, FileOp, OwnedFileOp};
 pub use self::probe::{Aliases, GrpcCall, UrlProbe, is_link_local};
-pub use self::probe::{PROBE_ANSWER, Probe};
+pub use self::probe::{PROBE_ANSWER, Probe, ProbeError, ProbeErrorKind};
 pub use self::process_env::{ProcessEnv, Service, ServiceState};
 pub use self::program::{PROGRAM_OUTPUT, Printed, Program};
 
@@ -127,6 +127,8 @@ pub enum ChildStatus {
     Unknown,
     /// There was no such process any more when the wait for it began, or something has killed it.
     Gone,
+    /// A [`Probe`] has failed. Its output is the message of the error. No process ends like this.
+    ProbeFailed(ProbeErrorKind),
 }
 
 /// Signals that the agent acts on.

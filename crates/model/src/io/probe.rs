@@ -1,6 +1,7 @@
 //! Health probes that need no child process.
 
 use serde::{Deserialize, Serialize};
+use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 use villein_core::time::Duration;
 
@@ -10,11 +11,8 @@ pub const PROBE_ANSWER: usize = 256;
 /// Number of the first bytes of a body that a probe reports, at most.
 pub(crate) const PROBE_BODY: usize = 4096;
 
-/// The end of the output of a probe whose connection was refused.
-pub const PROBE_REFUSED: &str = "connection refused";
-
-/// A health probe. It ends like a child: with status 0 and its result as the output, or with 1 and the operating
-/// system's error text.
+/// A health probe. It ends like a child: with status 0 and its result as the output, or with
+/// [`ProbeFailed`](super::ChildStatus::ProbeFailed) and the message of its error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Probe {
     /// Connect over TCP. If there is a request, send it, read the whole response, and report its final status line.
@@ -74,6 +72,66 @@ pub struct GrpcCall {
 impl GrpcCall {
     /// The only status with which a check passes.
     pub const SERVING: &str = "SERVING";
+}
+
+/// Why a probe or a check has failed. Code decides by the kind, and only shows the message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProbeError {
+    /// What has gone wrong.
+    pub kind: ProbeErrorKind,
+    /// One line for people.
+    pub message: String,
+}
+
+impl ProbeError {
+    /// An error of this kind.
+    pub fn new(kind: ProbeErrorKind, message: impl Into<String>) -> ProbeError {
+        ProbeError { kind, message: message.into() }
+    }
+
+    /// An error of the kind [`Other`](ProbeErrorKind::Other).
+    pub fn other(message: impl Into<String>) -> ProbeError {
+        ProbeError::new(ProbeErrorKind::Other, message)
+    }
+}
+
+impl fmt::Display for ProbeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for ProbeError {}
+
+/// The kinds of [`ProbeError`]. Recordings identify them by their names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProbeErrorKind {
+    /// The name could not be resolved.
+    Lookup,
+    /// The connection was refused.
+    Refused,
+    /// There is no route to the host or its network.
+    Unreachable,
+    /// The server has not answered in time.
+    TimedOut,
+    /// The handshake has failed, or the server has sent an alert.
+    Tls,
+    /// The check does not accept this HTTP status.
+    Status(u16),
+    /// The response redirects elsewhere.
+    Redirect {
+        /// Where it leads, without credentials and query.
+        target: String,
+    },
+    /// The body lacks the expected text.
+    MissingText {
+        /// The HTTP status, which the check may not accept either.
+        status: u16,
+        /// Whether the body has a `Content-Encoding`.
+        is_compressed: bool,
+    },
+    /// Anything else, including each failure of a command.
+    Other,
 }
 
 /// Whether an address means something else on each host, as a cloud's metadata service does.

@@ -77,6 +77,7 @@ pub fn failure(status: &ChildStatus) -> Option<String> {
         ChildStatus::Exited(status) => Some(format!("exit status {status}")),
         ChildStatus::Signaled(signal) => Some(format!("signal: {}", signal_name(*signal))),
         ChildStatus::NotStarted(why) => Some(escape::line(why.as_bytes()).into_owned()),
+        ChildStatus::ProbeFailed(_) => Some("the probe failed".to_owned()),
     }
 }
 

@@ -175,7 +175,7 @@ impl Requests {
                         ChildStatus::Exited(status) => ExecEnd::Exited(status),
                         ChildStatus::Signaled(signal) => ExecEnd::Signaled(signal),
                         ChildStatus::NotStarted(why) => ExecEnd::Refused(why.into()),
-                        ChildStatus::Unknown | ChildStatus::Gone => {
+                        ChildStatus::Unknown | ChildStatus::Gone | ChildStatus::ProbeFailed(_) => {
                             ExecEnd::Lost("its exit status is unknown".into())
                         }
                     })

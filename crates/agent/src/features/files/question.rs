@@ -8,8 +8,7 @@ use villein_config::entry::check::Url;
 use villein_config::entry::file::RevisionSource;
 use villein_config::entry::http_check::HttpCheck;
 use villein_core::time::Instant;
-use villein_model::io::probe::PROBE_REFUSED;
-use villein_model::io::{ChildId, ChildStatus, UrlProbe, http_response};
+use villein_model::io::{ChildId, ChildStatus, ProbeErrorKind, UrlProbe, http_response};
 use villein_model::limits::LOADED_ANSWER;
 use villein_model::render::revision::Revision;
 use villein_model::text::escape;
@@ -76,7 +75,7 @@ fn probe(url: &Url, cx: &Cx<'_>) -> UrlProbe {
         tls_skip_verify: false,
         request: http.request(url, own),
         avoids_link_local: false,
-        // The driver reports its timeout like any other failure, so the agent's own must come first.
+        // The agent's own timeout must come first, because only that counts as silence.
         longest: LOADED_ANSWER * 2,
         reads_greeting: false,
         expected_text: String::new(),
@@ -97,7 +96,7 @@ fn of_probe(status: &ChildStatus, output: &[u8]) -> Reply {
             })
         }
         ChildStatus::NotStarted(why) => Reply::Unexpected(escape::line(why.as_bytes()).into_owned()),
-        _ if output.ends_with(PROBE_REFUSED.as_bytes()) => Reply::Refused(shown()),
+        ChildStatus::ProbeFailed(ProbeErrorKind::Refused) => Reply::Refused(shown()),
         _ => Reply::Unexpected(shown()),
     }
 }
@@ -124,19 +123,34 @@ fn of_answer(answer: &[u8]) -> Option<Reply> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ChildStatus::{Exited, ProbeFailed};
 
     #[test]
     fn only_a_refused_connection_may_be_a_stopped_program() {
         let (one, two) = (Revision(1), Revision(2));
         let cases = [
-            (0, format!("HTTP/1.1 503 Busy\n{one} {two}"), Reply::Revisions(vec![one, two])),
-            (0, format!("HTTP/1.1 404 {one}\nnothing"), Reply::Unexpected("status 404".to_owned())),
-            (0, "SSH-2.0".to_owned(), Reply::Unexpected("not HTTP".to_owned())),
-            (1, PROBE_REFUSED.to_owned(), Reply::Refused(PROBE_REFUSED.to_owned())),
-            (1, "connection reset".to_owned(), Reply::Unexpected("connection reset".to_owned())),
+            (Exited(0), format!("HTTP/1.1 503 Busy\n{one} {two}"), Reply::Revisions(vec![one, two])),
+            (Exited(0), format!("HTTP/1.1 404 {one}\nnothing"), Reply::Unexpected("status 404".to_owned())),
+            (Exited(0), "SSH-2.0".to_owned(), Reply::Unexpected("not HTTP".to_owned())),
+            (
+                ProbeFailed(ProbeErrorKind::Refused),
+                "refused".to_owned(),
+                Reply::Refused("refused".to_owned()),
+            ),
+            (
+                ProbeFailed(ProbeErrorKind::Other),
+                "connection reset".to_owned(),
+                Reply::Unexpected("connection reset".to_owned()),
+            ),
+            // A name server that refuses a query says nothing about the program.
+            (
+                ProbeFailed(ProbeErrorKind::Lookup),
+                "connection refused".to_owned(),
+                Reply::Unexpected("connection refused".to_owned()),
+            ),
         ];
         for (status, output, expected) in cases {
-            assert_eq!(of_probe(&ChildStatus::Exited(status), output.as_bytes()), expected);
+            assert_eq!(of_probe(&status, output.as_bytes()), expected);
         }
     }
 }

@@ -333,7 +333,7 @@ impl Check {
     ) -> bool {
         let was_running = self.running.is_some();
         let timeout = self.running.as_mut().and_then(|running| running.on_tick(cx));
-        let has_changed = timeout.is_some_and(|result| self.end(result, cx));
+        let has_changed = timeout.is_some_and(|result| self.end(result.map_err(|error| error.message), cx));
         // A first run keeps its place among the others.
         let has_run = self.successes > 0 || self.failures > 0;
         if is_awaited && has_run && self.running.is_none() && (self.is_pending || self.is_failing) {
@@ -402,7 +402,7 @@ impl Check {
         self.is_busy = self.rule.options.warns_when_busy && http_response::status(output) == Some(429);
         self.is_banned = matches!(self.rule.method, Method::Tcp(_)) && mysql::is_ban(output);
         self.is_http_path = is_http_path(&self.rule, status);
-        let has_changed = self.end(result, cx) || self.is_busy != was_busy;
+        let has_changed = self.end(result.map_err(|error| error.message), cx) || self.is_busy != was_busy;
         if self.is_failing && !was_failing {
             let subject = format!("{} {}", self.rule.target.word(), self.rule.name);
             log_unredacted(&escape::line(subject.as_bytes()), status, output, cx);

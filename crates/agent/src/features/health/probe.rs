@@ -13,7 +13,9 @@ use villein_config::entry::http_check::{HttpCheck, authority};
 use villein_core::gotext;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::tls::Validity;
-use villein_model::io::{ChildId, ChildStatus, GrpcCall, Probe, UrlProbe, http_response};
+use villein_model::io::{
+    ChildId, ChildStatus, GrpcCall, Probe, ProbeError, ProbeErrorKind, UrlProbe, http_response,
+};
 use villein_model::limits::CHECK_REDIRECTS;
 use villein_model::mysql;
 use villein_model::text::escape;
@@ -70,7 +72,7 @@ impl Run {
         rule: &CheckRule,
         output: &[u8],
         cx: &mut Cx<'_>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, ProbeError> {
         let (Run::Probe { id, until, redirected, .. }, Method::Http(first, http)) = (self, &rule.method)
         else {
             return Ok(false);
@@ -84,9 +86,9 @@ impl Run {
         };
         let (count, from) = redirected.as_ref().map_or((0, first), |(count, url)| (*count, url));
         if count == CHECK_REDIRECTS {
-            return Err(format!("it redirects more than {CHECK_REDIRECTS} times"));
+            return Err(ProbeError::other(format!("it redirects more than {CHECK_REDIRECTS} times")));
         }
-        let to = http.redirect(from, location, address(rule, cx))?;
+        let to = http.redirect(from, location, address(rule, cx)).map_err(ProbeError::other)?;
         *id = connect(owner, rule, &to, Some(http), until.since(cx.clock.now), cx);
         *redirected = Some((count + 1, to.into()));
         Ok(true)
@@ -99,21 +101,17 @@ impl Run {
         status: &ChildStatus,
         output: &[u8],
         own: IpAddr,
-    ) -> Result<(), String> {
+    ) -> Result<(), ProbeError> {
         match (self, status) {
             (Run::Command(command), _) => {
-                command.ended(status, output).map_err(|why| with_hint(why, rule, status))
+                command.ended(status, output).map_err(|why| ProbeError::other(with_hint(why, rule, status)))
             }
-            (_, ChildStatus::NotStarted(why)) => Err(why.clone()),
-            (_, ChildStatus::Exited(0)) if rule.options.shows_redirects => {
-                let mut lines = output.splitn(2, |byte| *byte == b'\n');
-                let (line, location) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
-                rule.method
-                    .judge(output, own)
-                    .map_err(|why| why + &http_response::redirect_note(line, location))
+            (_, ChildStatus::Exited(0)) => {
+                rule.method.judge(output, own).map_err(|why| rejection(why, rule, output))
             }
-            (_, ChildStatus::Exited(0)) => rule.method.judge(output, own),
-            _ => Err(escape::line(output).into_owned()),
+            (_, ChildStatus::ProbeFailed(kind)) => Err(ProbeError::new(kind.clone(), escape::line(output))),
+            (_, ChildStatus::NotStarted(why)) => Err(ProbeError::other(why)),
+            _ => Err(ProbeError::other(escape::line(output))),
         }
     }
 
@@ -147,12 +145,30 @@ impl Run {
     }
 
     /// `Some` if the run takes too long and is given up. The driver cannot end the look-up of a name.
-    pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) -> Option<Result<(), String>> {
+    pub(super) fn on_tick(&mut self, cx: &mut Cx<'_>) -> Option<Result<(), ProbeError>> {
         match self {
-            Run::Command(command) => command.on_tick(cx),
-            Run::Probe { until, longest, .. } => (*until <= cx.clock.now)
-                .then(|| Err(format!("timed out after {}", gotext::duration(*longest)))),
+            Run::Command(command) => Some(command.on_tick(cx)?.map_err(ProbeError::other)),
+            Run::Probe { until, .. } if cx.clock.now < *until => None,
+            Run::Probe { longest, .. } => {
+                let message = format!("timed out after {}", gotext::duration(*longest));
+                Some(Err(ProbeError::new(ProbeErrorKind::TimedOut, message)))
+            }
         }
+    }
+}
+
+/// The error of a probe that has got an answer, which its check does not accept.
+fn rejection(message: String, rule: &CheckRule, output: &[u8]) -> ProbeError {
+    let mut lines = output.splitn(2, |byte| *byte == b'\n');
+    let status_line = lines.next().unwrap_or_default();
+    let location = lines.next().unwrap_or_default();
+
+    let kind = http_response::status(status_line).map_or(ProbeErrorKind::Other, ProbeErrorKind::Status);
+    let error = ProbeError::new(kind, message);
+    if rule.options.shows_redirects {
+        http_response::with_redirect(error, status_line, location)
+    } else {
+        error
     }
 }
 

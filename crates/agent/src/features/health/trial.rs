@@ -8,7 +8,7 @@ use crate::cx::ids::ChildOwner;
 use villein_config::entry::check::{CheckRule, Method};
 use villein_core::time::Instant;
 use villein_model::io::tls::Validity;
-use villein_model::io::{ChildId, ChildStatus, Spawn};
+use villein_model::io::{ChildId, ChildStatus, ProbeError, Spawn};
 
 #[derive(Debug)]
 pub(crate) struct Trial {
@@ -50,7 +50,7 @@ impl Trial {
         status: &ChildStatus,
         output: &[u8],
         cx: &mut Cx<'_>,
-    ) -> Option<Result<(), String>> {
+    ) -> Option<Result<(), ProbeError>> {
         if self.run.id() != id {
             return None;
         }
@@ -79,7 +79,7 @@ impl Trial {
     }
 
     /// Returns the result of a run that has taken too long.
-    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) -> Option<Result<(), String>> {
+    pub(crate) fn on_tick(&mut self, cx: &mut Cx<'_>) -> Option<Result<(), ProbeError>> {
         self.run.on_tick(cx)
     }
 

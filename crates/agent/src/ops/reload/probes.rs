@@ -122,7 +122,10 @@ impl Probes {
             if let Progress::Running { trial, .. } = &mut probe.progress
                 && let Some(result) = trial.on_tick(cx)
             {
-                probe.on_run(result.map_or_else(Outcome::Failed, |()| Outcome::Passed), cx.clock.now);
+                probe.on_run(
+                    result.map_or_else(|error| Outcome::Failed(error.message), |()| Outcome::Passed),
+                    cx.clock.now,
+                );
             }
         }
 
@@ -144,7 +147,7 @@ impl Probes {
                 None => continue,
                 Some(Ok(())) => Outcome::Passed,
                 Some(Err(_)) if is_throttled(&probe.rule, output) => Outcome::Throttled,
-                Some(Err(why)) => Outcome::Failed(why),
+                Some(Err(error)) => Outcome::Failed(error.message),
             };
             probe.on_run(outcome, cx.clock.now);
         }

@@ -15,7 +15,7 @@ use villein_config::entry::duty::DutyRule;
 use villein_config::entry::service::{ServiceRule, Source};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_model::io::{ChildId, ChildStatus};
+use villein_model::io::{ChildId, ChildStatus, ProbeError};
 use villein_model::limits::{PREVIEW_CHECK_GAP, PREVIEW_CHECK_GAPS, PREVIEW_CHECKS};
 use villein_model::service::State;
 use villein_rpc::reload::CheckRun;
@@ -59,7 +59,7 @@ enum Subject {
 enum Progress {
     Waiting,
     Running(Box<Trial>),
-    Ended(Result<(), String>),
+    Ended(Result<(), ProbeError>),
 }
 
 impl Trials {
@@ -288,7 +288,7 @@ impl Trials {
         }
     }
 
-    fn results(&self) -> impl Iterator<Item = (&Candidate, &Result<(), String>)> {
+    fn results(&self) -> impl Iterator<Item = (&Candidate, &Result<(), ProbeError>)> {
         self.candidates.iter().filter_map(|one| match &one.progress {
             Progress::Ended(result) => Some((one, result)),
             Progress::Waiting | Progress::Running(_) => None,
@@ -296,16 +296,16 @@ impl Trials {
     }
 }
 
-fn check_run(kind: Kind, name: &str, result: &Result<(), String>) -> CheckRun {
+fn check_run(kind: Kind, name: &str, result: &Result<(), ProbeError>) -> CheckRun {
     CheckRun {
         kind: kind.word().into(),
         name: name.into(),
         has_passed: result.is_ok(),
-        why: result.clone().err().unwrap_or_default().into(),
+        why: result.as_ref().err().map_or_default(|error| error.message.as_str().into()),
     }
 }
 
-fn evaluate_site(rule: &CheckRule, result: &Result<(), String>, findings: &mut Findings) {
+fn evaluate_site(rule: &CheckRule, result: &Result<(), ProbeError>, findings: &mut Findings) {
     findings.report.checks.push(check_run(Kind::Site, &rule.name, result));
     if let Err(why) = result {
         let remedy = site_failure::remedy(rule, why, None);

@@ -8,7 +8,7 @@ use villein_agent::io::{Action, Input};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::processes::{Family, Gap, Observation, ProcessId, Reader, Worker};
-use villein_model::io::{ChildId, ChildStatus, Kill};
+use villein_model::io::{ChildId, ChildStatus, Kill, ProbeErrorKind};
 use villein_sim::agents::world::Message;
 
 pub(crate) const PORT: u16 = 7390;
@@ -68,7 +68,9 @@ impl Proxy {
             }
             Action::ProbeUrl { id, probe } if probe.port == PORT => self.ask().map(|answer| match answer {
                 Ok(body) => exit(id, 0, format!("HTTP/1.1 200 OK\n{body}")),
-                Err(why) => exit(id, 1, why),
+                Err(why) => {
+                    Message::Exited(id, ChildStatus::ProbeFailed(ProbeErrorKind::Refused), why.into_bytes())
+                }
             }),
             Action::Spawn { id, spawn } if spawn.command == b"ask-lb" => {
                 self.hung = self.is_frozen.then_some(id);

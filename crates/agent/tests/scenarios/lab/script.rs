@@ -17,8 +17,8 @@ use villein_model::io::mounts::FoundMounts;
 use villein_model::io::preflight::PreflightRequest;
 use villein_model::io::tls::Validity;
 use villein_model::io::{
-    ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Kill, Lookup, Probe, Process, Program, ResolveId, SaveId,
-    ServiceState, Sink, Socket, Spawn, StreamId,
+    ChildId, ChildStatus, Conn, ConnEvent, ConnOp, Kill, Lookup, Probe, ProbeErrorKind, Process, Program,
+    ResolveId, SaveId, ServiceState, Sink, Socket, Spawn, StreamId,
 };
 use villein_sim::agents::world::{Environment, Message, World};
 use villein_sim::network::HostId;
@@ -284,28 +284,22 @@ impl Machine {
             Action::Probe { id, probe: Probe::Connect { host, port, .. } }
                 if script.refusing.contains(&(host.clone(), *port)) =>
             {
-                Message::Exited(id, ChildStatus::Exited(1), "connection refused".into())
+                probe_result(id, None)
             }
             Action::ProbeUrl { id, probe }
                 if script.refusing.contains(&(probe.hosts[0].clone(), probe.port)) =>
             {
-                Message::Exited(id, ChildStatus::Exited(1), "connection refused".into())
+                probe_result(id, None)
             }
             Action::Probe { id, probe: Probe::Connect { port, .. } } => {
-                let (status, output) =
-                    self.ports.get(port).map_or((1, "connection refused"), |found| (0, *found));
-                Message::Exited(id, ChildStatus::Exited(status), output.into())
+                probe_result(id, self.ports.get(port).copied())
             }
             Action::ProbeUrl { id, probe }
                 if probe.reads_greeting && self.ports.contains_key(&probe.port) =>
             {
                 Message::Exited(id, ChildStatus::Exited(0), self.greeting.into())
             }
-            Action::ProbeUrl { id, probe } => {
-                let (status, output) =
-                    self.ports.get(&probe.port).map_or((1, "connection refused"), |found| (0, *found));
-                Message::Exited(id, ChildStatus::Exited(status), output.into())
-            }
+            Action::ProbeUrl { id, probe } => probe_result(id, self.ports.get(&probe.port).copied()),
             Action::Observe { id, .. } => Input::Observed { id, observation: Box::default() }.into(),
             Action::FindMounts(_) => Input::Mounts(self.mounts.clone().into()).into(),
             Action::ListListeners { id, ports } => {
@@ -373,5 +367,17 @@ impl Machine {
             ConnOp::Drain | ConnOp::Pause | ConnOp::Resume => {}
         }
         None
+    }
+}
+
+/// The end of a probe that gets this response. Without one, its connection is refused.
+fn probe_result(id: ChildId, response: Option<&str>) -> Message {
+    match response {
+        Some(response) => Message::Exited(id, ChildStatus::Exited(0), response.into()),
+        None => Message::Exited(
+            id,
+            ChildStatus::ProbeFailed(ProbeErrorKind::Refused),
+            "connection refused".into(),
+        ),
     }
 }

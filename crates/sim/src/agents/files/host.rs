@@ -24,7 +24,9 @@ use villein_core::time::{Duration, Instant};
 use villein_model::io::preflight::{Preflight, Review, ReviewRequest};
 use villein_model::io::probe::UrlProbe;
 use villein_model::io::processes::{Gap, Observation};
-use villein_model::io::{ChildId, ChildStatus, ConfigFile, Conn, FileContents, FileOp, ProcessEnv, Spawn};
+use villein_model::io::{
+    ChildId, ChildStatus, ConfigFile, Conn, FileContents, FileOp, ProbeErrorKind, ProcessEnv, Spawn,
+};
 
 pub(super) const HOST: HostId = HostId(0);
 
@@ -407,10 +409,18 @@ impl FilesWorld {
     fn accept(&mut self, id: ChildId, probe: &UrlProbe, connection: Connection) -> Option<Contents> {
         match connection {
             Connection::Accepted(contents) => return Some(contents),
-            Connection::Unanswered => self.end_child(id, probe.longest, 1, "timed out"),
-            Connection::Refused => self.end_child(id, CONNECTION_TIME, 1, "connection refused"),
+            Connection::Unanswered => {
+                self.fail_probe(id, probe.longest, ProbeErrorKind::TimedOut, "timed out")
+            }
+            Connection::Refused => {
+                self.fail_probe(id, CONNECTION_TIME, ProbeErrorKind::Refused, "connection refused")
+            }
         }
         None
+    }
+
+    fn fail_probe(&mut self, id: ChildId, delay: Duration, kind: ProbeErrorKind, message: &str) {
+        self.post(HOST, delay, Message::Exited(id, ChildStatus::ProbeFailed(kind), message.into()));
     }
 
     fn end_child(&mut self, id: ChildId, delay: Duration, status: i32, output: &str) {

@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use villein_agent::io::Input;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::probe::UrlProbe;
-use villein_model::io::{ChildId, ChildStatus};
+use villein_model::io::{ChildId, ChildStatus, ProbeErrorKind};
 
 pub(in crate::agents) const FRONTEND_FILE: &str = "/etc/frontend/site.cfg";
 pub(super) const FRONTEND_TEMPLATE: &str = "/etc/villein/frontend.j2";
@@ -176,12 +176,13 @@ impl SiteWorld<'_> {
 
     /// Answers a site check, or the question for the revision.
     pub(super) fn probe_url(&mut self, id: HostId, child: ChildId, probe: &UrlProbe) {
-        let exit = |status, text: &str| Message::Exited(child, ChildStatus::Exited(status), text.into());
+        let answered = |text: &str| Message::Exited(child, ChildStatus::Exited(0), text.into());
+        let failed = |kind, text: &str| Message::Exited(child, ChildStatus::ProbeFailed(kind), text.into());
         let delay = self.quick();
         if probe.port == STATUS_PORT {
             let answer = match self.frontend_revision(id) {
-                Some(revision) => exit(0, &format!("HTTP/1.1 200 OK\n{revision}")),
-                None => exit(1, "connection refused"),
+                Some(revision) => answered(&format!("HTTP/1.1 200 OK\n{revision}")),
+                None => failed(ProbeErrorKind::Refused, "connection refused"),
             };
             return self.post(id, delay, answer);
         }
@@ -202,11 +203,13 @@ impl SiteWorld<'_> {
             self.post(id, Duration::ZERO, Input::ProbeCertificate { id: child, validity });
         }
         match answer {
-            Answer::Served => self.post(id, delay, exit(0, "HTTP/1.1 200 OK")),
-            Answer::Unavailable => self.post(id, delay, exit(0, "HTTP/1.1 503 Service Unavailable")),
-            Answer::Expired => self.post(id, delay, exit(1, "the certificate has expired")),
-            Answer::Refused => self.post(id, delay, exit(1, "connection refused")),
-            Answer::Timeout => self.post(id, probe.longest, exit(1, "timed out")),
+            Answer::Served => self.post(id, delay, answered("HTTP/1.1 200 OK")),
+            Answer::Unavailable => self.post(id, delay, answered("HTTP/1.1 503 Service Unavailable")),
+            Answer::Expired => {
+                self.post(id, delay, failed(ProbeErrorKind::Tls, "the certificate has expired"))
+            }
+            Answer::Refused => self.post(id, delay, failed(ProbeErrorKind::Refused, "connection refused")),
+            Answer::Timeout => self.post(id, probe.longest, failed(ProbeErrorKind::TimedOut, "timed out")),
         }
     }
 

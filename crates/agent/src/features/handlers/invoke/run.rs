@@ -165,7 +165,9 @@ impl Run {
         let late = limit.map(|limit| format!("timed out after {}", duration(limit)));
         match (status, late) {
             (Some(status @ ChildStatus::NotStarted(_)), _) => (Exit::NotStarted, failure(status)),
-            (Some(ChildStatus::Unknown | ChildStatus::Gone), None) => (Exit::Unknown, None),
+            (Some(ChildStatus::Unknown | ChildStatus::Gone | ChildStatus::ProbeFailed(_)), None) => {
+                (Exit::Unknown, None)
+            }
             (Some(_), Some(late)) => (Exit::TimedOut, Some(late)),
             (None, late) => {
                 let late = late.expect("only a script that ran out of time is given up");
