@@ -1,5 +1,6 @@
 //! How a drain is written into the tag and the snapshot: `drained`, or `drained until 2026-12-31 23:59:59 UTC`.
 
+use super::status_items::OutOfServiceLine;
 use crate::limits::DRAIN_REASON;
 use crate::text::time::{EPOCH, utc};
 use jiff::civil::DateTime;
@@ -10,10 +11,6 @@ const UNTIL: &str = "%F %T UTC";
 
 /// The word with which the text of a drain begins.
 pub const DRAINED: &str = "drained";
-
-/// These enclose the reason in a description of its drain. Commands read it from agents of every release.
-const REASON_BEGINS: &str = " (reason: ";
-const REASON_ENDS: &str = ")";
 
 /// Precedes the ID of an instance where a request names the service to drain. No name of a service has it.
 pub const INSTANCE_MARK: char = '@';
@@ -49,23 +46,7 @@ impl DrainReason {
 
     /// Appends the reason to a description of its drain.
     pub fn after(&self, drain: &str) -> String {
-        DrainReason::join(drain, self.text())
-    }
-
-    /// The same for a reason that an agent has sent.
-    pub fn join(drain: &str, reason: Option<&str>) -> String {
-        match reason {
-            Some(text) => format!("{drain}{REASON_BEGINS}{text}{REASON_ENDS}"),
-            None => drain.to_owned(),
-        }
-    }
-
-    /// The inverse of [`join`](DrainReason::join).
-    pub fn split(text: &str) -> (&str, Option<&str>) {
-        match text.strip_suffix(REASON_ENDS).and_then(|rest| rest.split_once(REASON_BEGINS)) {
-            Some((drain, reason)) => (drain, Some(reason)),
-            None => (text, None),
-        }
+        OutOfServiceLine { service: None, state: drain, reason: self.text() }.encode()
     }
 }
 

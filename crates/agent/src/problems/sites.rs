@@ -13,11 +13,10 @@ use crate::records::sites::{Site, Verdict, serving_member};
 use villein_config::entry::check::Method;
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_model::limits::{CHECK_FLAPPING, SITE_CHECKS, SITE_HOSTS};
-use villein_model::peer::HostReport;
+use villein_model::limits::CHECK_FLAPPING;
 use villein_model::problem::{Age, Code, Dependency, Placed, Problem, Severity, listed};
 use villein_model::remedy::{self, Remedy};
-use villein_model::site_result::{SiteRequest, SiteResult};
+use villein_model::report_details::{SiteRequest, SiteResult};
 use villein_model::status_items::item;
 use villein_model::text::escape;
 use villein_rpc::response::StatusItem;
@@ -160,17 +159,11 @@ pub(crate) fn observations(
 ) -> Vec<(Text, SiteResult)> {
     let mut all = Vec::new();
     for (observer, report) in gathered.into_iter().flat_map(|gathered| &gathered.reports) {
-        let reported = report.iter().flat_map(|report| &report.details).filter_map(SiteResult::decode);
-        all.extend(reported.map(|result| (observer.clone(), result)));
+        let reported = report.iter().flat_map(|report| &report.details.sites);
+        all.extend(reported.map(|result| (observer.clone(), result.clone())));
     }
     all.extend(results(view, cx).into_iter().map(|result| (cx.node.name().into(), result)));
     all
-}
-
-/// The details that are kept of another host's report.
-pub(crate) fn kept(report: &HostReport) -> Vec<(String, String, String)> {
-    let results = report.details.iter().filter(|detail| SiteResult::decode(detail).is_some());
-    results.take(SITE_CHECKS * (SITE_HOSTS + 1)).cloned().collect()
 }
 
 impl Results {

@@ -8,7 +8,7 @@ use std::io::Write;
 use serde::Serialize;
 use villein_agent::ops::status::severity_name;
 use villein_client::{Failure, Outcome, connect_without_secrets, failed};
-use villein_model::problem::CLUSTER_PREFIX;
+use villein_model::status_items::FindingLine;
 use villein_model::text::escape;
 use villein_rpc::response::Finding;
 use villein_rpc::{Client, RpcError, Text};
@@ -138,8 +138,8 @@ fn lines(findings: &[Finding], indent: &str, terminal: Option<Terminal>) -> Stri
     let mut text = String::new();
     for Finding { weight, node, what, remedy, code } in findings {
         let [node, what, remedy] = [node, what, remedy].map(|text| escape::line(text));
-        let (node, what) =
-            what.strip_prefix(CLUSTER_PREFIX).map_or((&*node, &*what), |what| ("cluster", what));
+        let FindingLine { is_of_cluster, sentence: what } = FindingLine::decode(&what);
+        let node = if is_of_cluster { "cluster" } else { &*node };
         let colour = match weight.as_bytes() {
             b"bad" => Some(Colour::Bad),
             b"odd" => Some(Colour::Odd),

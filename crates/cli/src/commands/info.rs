@@ -13,7 +13,7 @@ use super::{Format, print_line, serf_format};
 use crate::args::InfoArgs;
 use crate::output;
 use crate::terminal::{Colour, Terminal};
-use villein_agent::ops::status::is_failure;
+use villein_model::status_items::InfoFailure;
 
 pub(crate) fn run(args: &InfoArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
     let stats = connect_as_serf(&args.rpc)?.stats().map_err(failed("Error querying agent"))?;
@@ -43,7 +43,7 @@ fn painted(text: &[u8], terminal: Terminal) -> String {
             ("dropped", _) | ("serf", "failed" | "health_score") if value != "0" => Some(Colour::Odd),
 
             ("encryption", _) => Some(Colour::Bad),
-            ("checks" | "files" | "services", _) if is_failure(value) => Some(Colour::Bad),
+            ("checks" | "files" | "services", _) if InfoFailure::decode(value).is_some() => Some(Colour::Bad),
             ("doubt", _) => Some(Colour::Bad),
             ("tags", name) if out_of_service::is_tag(name.as_bytes()) => Some(Colour::Odd),
             _ => None,

@@ -7,11 +7,12 @@ pub(super) mod service;
 use std::io::Write;
 
 use serde::Serialize;
-use villein_agent::ops::why::{DUTY_STATUS, HINT, unplanned_moves};
+use villein_agent::ops::why::{DUTY_STATUS, unplanned_moves};
 use villein_client::{Failure, Outcome, connect_without_secrets, failed, warn};
 use villein_core::time::Instant;
 use villein_model::io::Clock;
 use villein_model::render::duties::{address_lines, addresses_json};
+use villein_model::report_codec::is_why_hint;
 use villein_model::text::escape;
 use villein_model::text::time::{iso_time, time_text};
 use villein_rpc::request::Why;
@@ -36,9 +37,8 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
         }
         // People need the same hint only once.
         let mut hint = "";
-        for finding in found
-            .iter_mut()
-            .filter(|finding| format == Format::Text && finding.remedy.starts_with(HINT.as_bytes()))
+        for finding in
+            found.iter_mut().filter(|finding| format == Format::Text && is_why_hint(&finding.remedy))
         {
             finding.remedy = Text::default();
             hint = "Run 'villein why NAME' for details.\n";

@@ -11,6 +11,8 @@ use crate::io::{ChildStatus, raw};
 use crate::leaders::Term;
 use crate::outages::Outages;
 use crate::problem::{Acceptance, Problem, ReleasedProblem};
+use crate::report_codec::Entry;
+use crate::report_details::ReportDetails;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use villein_core::election::Advert;
@@ -99,7 +101,7 @@ pub enum PeerMessage<'a> {
         has_details: bool,
     },
     /// The answer to that.
-    Reported(Box<HostReport>),
+    Reported(Box<ReleasedReport>),
     /// A request of the catalog, or its response.
     Catalog(#[serde(serialize_with = "raw")] &'a [u8]),
     /// Asks for the failed hosts and vanished services. Only for members whose report has a digest of them as its trailer.
@@ -331,21 +333,16 @@ impl PeerMessage<'_> {
     }
 }
 
-/// The report of an agent about its host. The fields that serde skips travel in the trailer.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The report of an agent about its host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostReport {
     pub version: String,
     /// Its time of day, in seconds since 1970.
     pub unix_seconds: i64,
-    /// Filled only while the report is encoded or decoded.
-    pub released_problems: Vec<ReleasedProblem>,
-    #[serde(skip)]
     pub problems: Vec<Problem>,
     /// The warnings that it accepts for the whole cluster.
-    #[serde(skip)]
     pub accepted: Vec<Acceptance>,
     /// For how long its agent has run; `None` if that is unknown, or more than a day.
-    #[serde(skip)]
     pub uptime_seconds: Option<u64>,
     /// Seconds since it was drained.
     pub drained: Option<u64>,
@@ -353,6 +350,17 @@ pub struct HostReport {
     pub drained_services: Vec<(String, u64)>,
     /// Its knowledge as a voter, and the offers of hosts.
     pub voter: Option<(KnownLeases, Vec<(Text, Offer)>)>,
-    /// State of its checks, files and duties, if that was asked for: title, name, text.
-    pub details: Vec<(String, String, String)>,
+    pub details: ReportDetails,
+}
+
+/// The part of a [`HostReport`] that its message carries. The rest travels in the [`trailer`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleasedReport {
+    version: String,
+    unix_seconds: i64,
+    pub problems: Vec<ReleasedProblem>,
+    drained: Option<u64>,
+    drained_services: Vec<(String, u64)>,
+    pub voter: Option<(KnownLeases, Vec<(Text, Offer)>)>,
+    details: Vec<Entry>,
 }

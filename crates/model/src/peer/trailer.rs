@@ -1,12 +1,13 @@
 //! The bytes that follow a [`PeerMessage`]. Releases that do not know a trailer, or its later parts, ignore them. So a trailer
 //! can only hold what is safe to ignore, and a new part goes last.
 
-use super::{HostReport, PeerMessage};
+use super::{HostReport, PeerMessage, ReleasedReport};
 use crate::alerts::{Details, Exchange, News};
 use crate::elections::ElectionView;
 use crate::limits::{ACCEPTED_WARNINGS, PROBLEM_TEXT, REPORT_PROBLEMS};
 use crate::outages::{DepartureMemory, OutageDigest};
 use crate::problem::{Acceptance, Coding, Dependency, Problem};
+use crate::report_details::ReportDetails;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -140,14 +141,22 @@ pub fn departure_memory(outages: &[u8]) -> Option<DepartureMemory> {
 impl HostReport {
     /// Encodes [`PeerMessage::Reported`] with all parts of its trailer.
     pub fn encode(self, outages: OutageDigest, elections: &[ElectionView]) -> Box<[u8]> {
-        let (released_problems, codings) = self.problems.iter().map(Problem::encode).unzip();
+        let (problems, codings) = self.problems.iter().map(Problem::encode).unzip();
         let accepted = self.accepted.iter().map(Acceptance::to_string).collect();
         let codes = ReportCodes { codings, accepted, uptime_seconds: self.uptime_seconds };
         let dependencies: ReportDependencies =
             self.problems.iter().map(|problem| problem.dependencies.clone()).collect();
         let backends: ReportBackends = self.problems.iter().map(|problem| problem.backends.clone()).collect();
 
-        let message = PeerMessage::Reported(Box::new(HostReport { released_problems, ..self }));
+        let message = PeerMessage::Reported(Box::new(ReleasedReport {
+            version: self.version,
+            unix_seconds: self.unix_seconds,
+            problems,
+            drained: self.drained,
+            drained_services: self.drained_services,
+            voter: self.voter,
+            details: self.details.encode(),
+        }));
         if !backends.iter().all(Vec::is_empty) {
             join(&message, Some(&(outages, elections, codes, dependencies, backends)))
         } else if dependencies.iter().all(Vec::is_empty) {
@@ -159,28 +168,36 @@ impl HostReport {
 
     /// `None` for any other message.
     pub fn decode(bytes: &[u8]) -> Option<HostReport> {
-        let (PeerMessage::Reported(mut report), mut parts) = split(bytes)? else { return None };
+        let (PeerMessage::Reported(report), mut parts) = split(bytes)? else { return None };
         let codes = parts.report_codes();
         let dependencies = if codes.is_some() { parts.read::<ReportDependencies>() } else { None };
         let backends = if dependencies.is_some() { parts.read::<ReportBackends>() } else { None };
         let codes = codes.unwrap_or_default();
 
         let mut codings = codes.codings.into_iter();
-        let released = std::mem::take(&mut report.released_problems).into_iter().take(REPORT_PROBLEMS);
-        report.problems = released.map(|problem| problem.decode(codings.next())).collect();
-        for (problem, dependencies) in report.problems.iter_mut().zip(dependencies.into_iter().flatten()) {
+        let released = report.problems.into_iter().take(REPORT_PROBLEMS);
+        let mut problems: Vec<Problem> = released.map(|problem| problem.decode(codings.next())).collect();
+        for (problem, dependencies) in problems.iter_mut().zip(dependencies.into_iter().flatten()) {
             problem.dependencies = dependencies;
         }
-        for (problem, backends) in report.problems.iter_mut().zip(backends.into_iter().flatten()) {
+        for (problem, backends) in problems.iter_mut().zip(backends.into_iter().flatten()) {
             problem.backends = backends;
         }
 
         // An entry with a code of a later release cannot concern a problem that this agent finds.
         let accepted =
             codes.accepted.iter().take(ACCEPTED_WARNINGS).filter(|text| text.len() <= PROBLEM_TEXT);
-        report.accepted = accepted.filter_map(|text| Acceptance::parse(text).ok()).collect();
-        report.uptime_seconds = codes.uptime_seconds;
-        Some(*report)
+        Some(HostReport {
+            version: report.version,
+            unix_seconds: report.unix_seconds,
+            problems,
+            accepted: accepted.filter_map(|text| Acceptance::parse(text).ok()).collect(),
+            uptime_seconds: codes.uptime_seconds,
+            drained: report.drained,
+            drained_services: report.drained_services,
+            voter: report.voter,
+            details: ReportDetails::decode(report.details),
+        })
     }
 }
 

@@ -78,9 +78,6 @@ pub mod kind {
     pub const OF_CLUSTER: [&str; 8] = [QUORUM, STOPPED, UNAVAILABLE, ROUTE, NO_HOLDER, SITE, STANDBY, MOVES];
 }
 
-/// Beginning of a finding of `doctor` that is about no host. Its record still has the name of the agent that found it.
-pub const CLUSTER_PREFIX: &str = "cluster: ";
-
 /// How much a problem matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Severity {

@@ -47,8 +47,8 @@ fn reworded_report_has_the_words_that_release_0_6_compares() {
     let problems = [Code::FileKeysUnreadable, Code::StoreUnreachable].map(|code| reworded(&example(code)));
     let bytes = report(problems.into());
     let Some(PeerMessage::Reported(seen)) = PeerMessage::decode(&bytes) else { panic!("it is no report") };
-    assert_eq!(seen.released_problems[0].remedy, "see 'villein voters'");
-    assert_eq!(seen.released_problems[1].what, "unable to use the store");
+    assert_eq!(seen.problems[0].remedy, "see 'villein voters'");
+    assert_eq!(seen.problems[1].what, "unable to use the store");
 }
 
 #[test]

@@ -17,8 +17,9 @@ use villein_model::contact::ConnectFailure;
 use villein_model::limits::{CLOCK_DIFFERENCE, PROBLEM_NAMES};
 use villein_model::peer::{Examined, Got};
 use villein_model::presence::Presence;
-use villein_model::problem::{Acceptance, CLUSTER_PREFIX, Code, Problem, Severity, kind, listed};
+use villein_model::problem::{Acceptance, Code, Problem, Severity, kind, listed};
 use villein_model::remedy::{self, Remedy, argument};
+use villein_model::status_items::FindingLine;
 use villein_rpc::response::Finding;
 
 /// Something that was found.
@@ -66,7 +67,7 @@ impl Diagnosis {
     pub(super) fn of_status(hosts: &[Text], problem: &Problem) -> Diagnosis {
         let what = match &hosts[1..] {
             _ if problem.is_of_cluster() => {
-                format!("{CLUSTER_PREFIX}{}", problem.sentence())
+                FindingLine { is_of_cluster: true, sentence: &problem.sentence() }.encode()
             }
             [] => problem.sentence(),
             others => format!("{} (also on {})", problem.sentence(), listed(others)),

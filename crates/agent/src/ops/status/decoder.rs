@@ -5,17 +5,14 @@ use std::collections::BTreeMap;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::features::duties::Listing;
-use crate::problems::cluster::jobs;
 use crate::problems::cluster::outages::ReportedOutages;
-use crate::problems::reports::drain_reasons;
 use crate::problems::reports::gathered::Gathered;
 use crate::problems::reports::own;
-use crate::problems::sites;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_model::limits::REPORTS_AT_ONCE;
 use villein_model::outages::OutageDigest;
-use villein_model::peer::{HostReport, trailer};
+use villein_model::peer::trailer;
 
 /// Decodes the answers in slices, so that those of a large cluster delay no other input.
 #[derive(Debug)]
@@ -40,11 +37,6 @@ impl Decoder {
 
     /// Decodes the next slice. Returns whether that was the last one.
     pub(super) fn advance(&mut self, cx: &Cx<'_>) -> bool {
-        let brief = |report: HostReport| {
-            let details = [drain_reasons::kept(&report), sites::kept(&report), jobs::kept(&report)].concat();
-            HostReport { details, ..report }
-        };
-
         for (name, answer) in std::iter::from_fn(|| self.remaining.pop_first()).take(REPORTS_AT_ONCE) {
             if let Some(digest) = answer.as_deref().ok().and_then(trailer::outage_digest) {
                 self.digests.push((name.clone(), digest));
@@ -52,7 +44,12 @@ impl Decoder {
 
             // The member may have been forgotten, or replaced by another program, since it was asked.
             if MemberHead::named(cx.node, &name).is_some_and(|member| member.versions.is_agent()) {
-                self.gathered.reports.insert(name, own::read(&answer).map(brief));
+                let mut report = own::read(&answer);
+                if let Ok(report) = &mut report {
+                    // The question has asked for no descriptions, and nothing bounds their size.
+                    report.details.descriptions = Vec::new();
+                }
+                self.gathered.reports.insert(name, report);
             }
         }
         self.remaining.is_empty()

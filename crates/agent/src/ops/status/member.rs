@@ -8,7 +8,6 @@ use crate::problems::causes::explanation::Explainer;
 use crate::problems::cluster::members::{of_member, unresponsive};
 use crate::problems::cluster::services::Services;
 use crate::problems::cluster::{self, absence};
-use crate::problems::reports::drain_reasons;
 use crate::problems::reports::gathered::Gathered;
 use crate::records::View;
 use villein_core::member::{Absence, Member, PeerKind};
@@ -20,6 +19,7 @@ use villein_model::peer::HostReport;
 use villein_model::presence::Presence;
 use villein_model::problem::Problem;
 use villein_model::problem::row::Scope;
+use villein_model::report_details::Section;
 use villein_model::service::Instance;
 use villein_model::status_items::{InstanceLine, item, title};
 use villein_rpc::response::{Account, Status, StatusItem, verdict};
@@ -60,20 +60,19 @@ pub(super) fn describe(
             format!("{problems} {name} {state}."),
         ),
     };
-    let details = |wanted: &'static str| {
-        let all = known.iter().flat_map(|report| &report.details).filter(|(title, ..)| title == wanted);
-        (wanted, all.map(|(_, name, text)| item(name.as_str(), text.as_str())).collect())
+    let described = |section: Section| {
+        let all = known.iter().flat_map(|report| report.details.section(section));
+        (section.title(), all.map(|one| item(one.name.as_str(), one.text.as_str())).collect())
     };
     let changes = view.history.recent(cx.clock.now).filter(|change| change.name == *name).take(HISTORY_SHOWN);
     let seen = account.traces.into_iter().filter(|trace| account.failures > 0 || trace.kind != "heard");
-    let (_, checks): (_, Vec<StatusItem>) = details(title::SERVICES);
     let lists = [
         ("About", about(member, known, view, cx)),
-        (title::SERVICES, services(member, &checks, cx)),
-        details(title::SERVICE_CHECKS),
-        details(title::CHECKS),
-        details(title::FILES),
-        details(title::DUTIES),
+        (title::SERVICES, services(member, known, cx)),
+        described(Section::ServiceChecks),
+        described(Section::Checks),
+        described(Section::Files),
+        described(Section::Duties),
         (title::NOTES, notes.iter().map(|note| item(name.clone(), note.sentence())).collect()),
         (
             title::CHANGES,
@@ -108,19 +107,19 @@ fn lines(
     problems.into_iter().map(|problem| Line::explained(vec![host.clone()], problem, &explainer, cx)).collect()
 }
 
-/// The services of a member, with what it has said of their `checks`.
-fn services(member: &Member, checks: &[StatusItem], cx: &Cx<'_>) -> Vec<StatusItem> {
+/// The services of a member, with what it has reported about their checks.
+fn services(member: &Member, report: Option<&HostReport>, cx: &Cx<'_>) -> Vec<StatusItem> {
     let line = |one: Instance<'_>| {
         let label = one.label();
-        let check =
-            checks.iter().find(|check| check.name == *label).map(|check| format!("its check {}", check.text));
+        let mut checks = report.iter().flat_map(|report| report.details.section(Section::Services));
+        let check = checks.find(|check| check.name == label).map(|check| format!("its check {}", check.text));
         let state = one.health.word();
         let place = if one.addr().ip() == member.addr.ip() {
             format!("port {}", one.addr().port())
         } else {
             one.addr().to_string()
         };
-        item(label, InstanceLine { state: &format!("{place}, {state}"), check: check.as_deref() }.to_string())
+        item(label, InstanceLine { state: &format!("{place}, {state}"), check: check.as_deref() }.encode())
     };
     let mut all: Vec<_> = cx.services.on(&member.name).collect();
     all.sort_by_key(|one| one.service());
@@ -138,7 +137,7 @@ fn about(member: &Member, report: Option<&HostReport>, view: View<'_>, cx: &Cx<'
     let out = match (OutOfService::of(&member.tags), report) {
         (Some(out), Some(report)) => {
             let sentence = out.with_drain_age(&drain_age(report.drained));
-            Some(drain_reasons::reported(report, "").after(&sentence))
+            Some(report.details.drain_reason("").after(&sentence))
         }
         _ => out_of_service(member, None, view, cx).map(|item| item.text.to_string()),
     };

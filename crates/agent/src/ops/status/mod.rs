@@ -16,7 +16,6 @@ mod sites;
 
 pub use self::json::{json, problems_json, severity_name};
 pub use self::lines::count_problems;
-pub use crate::problems::reports::details::is_failure;
 
 use self::decoder::Decoder;
 use crate::cx::Cx;

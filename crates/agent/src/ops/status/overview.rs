@@ -26,7 +26,7 @@ use villein_model::presence::Presence;
 use villein_model::problem::{Age, Code, Placed, Problem, folded, kind, listed};
 use villein_model::remedy::{self, Remedy};
 use villein_model::service::{self, Health, ServiceName, endpoint};
-use villein_model::status_items::{self, OutOfServiceLine, item, title};
+use villein_model::status_items::{OutOfServiceLine, ServiceCounts, item, title};
 use villein_rpc::response::{Status, StatusFault, StatusItem, verdict};
 
 /// Changes that `Last` names.
@@ -272,13 +272,15 @@ fn drained_services(
     let line = |name: &String| {
         let state = format!("{DRAINED}{}", drain_age(reported.get(name).copied()));
         let why = drain_reasons::of(&host.into(), name, gathered, view, cx);
-        item(host, OutOfServiceLine { service: Some(name), state: &state, reason: why.text() }.to_string())
+        item(host, OutOfServiceLine { service: Some(name), state: &state, reason: why.text() }.encode())
     };
     names.iter().map(line).collect()
 }
 
 fn service_item((ServiceName(name), service): (&ServiceName, &Service<'_>)) -> StatusItem {
-    status_items::service_item(name, service.count(Health::Healthy), service.total())
+    let counts =
+        ServiceCounts { healthy: service.count(Health::Healthy) as u32, total: service.total() as u32 };
+    item(name.as_str(), counts.encode())
 }
 
 /// The words that follow `drained`; none if the age is unknown.

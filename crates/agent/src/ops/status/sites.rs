@@ -12,7 +12,7 @@ use crate::records::View;
 use crate::records::sites::serving_member;
 use villein_core::text::Text;
 use villein_model::limits::SITE_HOSTS;
-use villein_model::site_result::{SiteRequest, SiteResult};
+use villein_model::report_details::{SiteRequest, SiteResult};
 use villein_rpc::response::{HostHealth, SiteStatus, site_health};
 
 /// The results of one site. Each value says whether the requests pass.

@@ -2,7 +2,6 @@
 
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
-use crate::problems::reports::drain_reasons;
 use crate::problems::reports::own::{self, can_report};
 use crate::records::View;
 use villein_core::member::Member;
@@ -35,7 +34,7 @@ pub(super) fn traces(name: &Text, answers: &Answers, view: View<'_>, cx: &Cx<'_>
         offset: cx.clock.offset_seconds,
         by: name.clone(),
         kind: KIND.into(),
-        what: drain_reasons::reported(&report, target).after(&what).into(),
+        what: report.details.drain_reason(target).after(&what).into(),
     };
 
     let mut traces = Vec::new();

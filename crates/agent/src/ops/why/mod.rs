@@ -34,9 +34,6 @@ use villein_model::text::time::span;
 use villein_rpc::Reply as Body;
 use villein_rpc::response::{Account, Finding, Trace as TraceRecord};
 
-/// Beginning of a remedy that only points to the account of a member. Clients match it to print it once.
-pub const HINT: &str = "'villein why ";
-
 /// `Status` of an account that is about a duty. Its `Failures` are unplanned moves.
 pub const DUTY_STATUS: &str = "duty";
 

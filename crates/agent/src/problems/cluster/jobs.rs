@@ -12,11 +12,10 @@ use crate::records::history::InstanceChanges;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_model::job_check::JobCheck;
 use villein_model::limits::{JOB_CHECK_EVERY, JOB_DISAGREEMENT, REPORT_PROBLEMS};
-use villein_model::peer::HostReport;
 use villein_model::problem::{Age, Code, Placed, Problem};
 use villein_model::remedy;
+use villein_model::report_details::JobCheck;
 use villein_model::service::{Health, Instance, ServiceName};
 use villein_model::text::escape;
 use villein_rpc::response::Holder;
@@ -52,7 +51,7 @@ impl Job {
                 own_checks(view, cx)
             } else {
                 let report = gathered.and_then(|gathered| gathered.reports.get(host)?.as_ref().ok());
-                report.into_iter().flat_map(|report| &report.details).filter_map(JobCheck::decode).collect()
+                report.map_or_default(|report| report.details.job_checks.clone())
             };
             if let Some(every) = checks.iter().filter(|one| one.label == label).map(|one| one.every).max() {
                 job.intervals.insert((host.clone(), label), every);
@@ -146,12 +145,6 @@ pub(crate) fn own_checks(view: View<'_>, cx: &Cx<'_>) -> Vec<JobCheck> {
         .map(|(label, rule)| JobCheck { label: label.to_owned(), every: rule.every })
         .take(REPORT_PROBLEMS)
         .collect()
-}
-
-/// The details that are kept of another host's report.
-pub(crate) fn kept(report: &HostReport) -> Vec<(String, String, String)> {
-    let checks = report.details.iter().filter_map(JobCheck::decode);
-    checks.take(REPORT_PROBLEMS).map(JobCheck::encode).collect()
 }
 
 fn instances<'a>(service: &str, cx: &Cx<'a>) -> impl Iterator<Item = Instance<'a>> {

@@ -158,7 +158,7 @@ impl ReportedOutages {
 mod tests {
     use super::*;
     use villein_core::wire::native;
-    use villein_model::peer::{HostReport, trailer};
+    use villein_model::peer::trailer;
 
     fn with_failed(count: usize) -> OutageDigest {
         let host =
@@ -169,7 +169,7 @@ mod tests {
     /// The number of witnesses among 5,000 agents, for one that knows of one failed host.
     fn witnesses(failed_on: impl Fn(usize) -> Option<usize>) -> usize {
         let report = |number: usize| {
-            let mut body = PeerMessage::Reported(Box::<HostReport>::default()).encode().into_vec();
+            let mut body = PeerMessage::Reported(Box::default()).encode().into_vec();
             if let Some(count) = failed_on(number) {
                 native::append(&with_failed(count), &mut body);
             }

@@ -8,20 +8,28 @@ use crate::features::health::{CheckOutcome, CheckResult};
 use crate::records::View;
 use villein_config::entry::check::{CheckRule, Method};
 use villein_core::gotext::duration;
+use villein_model::report_details::{Description, Section};
+use villein_model::status_items::InfoFailure;
 use villein_model::text::escape;
 use villein_model::text::time::time_text;
 
 /// Lines by the name or path of what they describe.
 pub(crate) type Lines = BTreeMap<String, String>;
 
-// `stats` carries only text, so the beginnings of the lines about failures are part of the protocol.
-const FAILS: &str = "fails";
-const HELD: &str = "stays as it is";
-const NOT_WRITTEN: &str = "not written";
-
-/// Whether a line that an agent of any release has sent about a check, service or file reports a failure.
-pub fn is_failure(line: &str) -> bool {
-    [FAILS, HELD, NOT_WRITTEN].iter().any(|start| line.starts_with(start))
+/// The lines of all sections, for a report.
+pub(super) fn descriptions(view: View<'_>) -> Vec<Description> {
+    let mut all = Vec::new();
+    for section in Section::ALL {
+        let lines = match section {
+            Section::Checks => checks(view),
+            Section::Services => services(view),
+            Section::ServiceChecks => service_checks(view),
+            Section::Files => files(view),
+            Section::Duties => duties(view),
+        };
+        all.extend(lines.into_iter().map(|(name, text)| Description { section, name, text }));
+    }
+    all
 }
 
 pub(crate) fn checks(view: View<'_>) -> Lines {
@@ -33,7 +41,7 @@ pub(crate) fn services(view: View<'_>) -> Lines {
 }
 
 /// How each instance is checked.
-pub(crate) fn service_checks(view: View<'_>) -> Lines {
+fn service_checks(view: View<'_>) -> Lines {
     let mut lines = Lines::new();
     for (label, rule) in view.features.health.report().service_rules() {
         let line = lines.entry(label.to_owned()).or_default();
@@ -63,7 +71,9 @@ fn of_check((name, CheckResult { at, outcome }): (&str, &CheckResult)) -> (Strin
     let time = time_text(*at);
     let line = match outcome {
         CheckOutcome::Passing => format!("passes, last run {time}"),
-        CheckOutcome::Failing { why, .. } => format!("{FAILS}, last run {time}: {why}"),
+        CheckOutcome::Failing { why, .. } => {
+            format!("{}, last run {time}: {why}", InfoFailure::Check.encode())
+        }
         CheckOutcome::Recovering { successes, limit, .. } => {
             format!("{successes} of {limit} successes, last run {time}")
         }
@@ -80,8 +90,10 @@ pub(crate) fn files(view: View<'_>) -> Lines {
         FileState::Current { members, written: Some(at) } => {
             format!("{}, written {}", summary(*members), time_text(*at))
         }
-        FileState::Held(reason) => format!("{HELD}: {reason}"),
-        FileState::Failed { at, why } => format!("{NOT_WRITTEN} {}: {why}", time_text(*at)),
+        FileState::Held(reason) => format!("{}: {reason}", InfoFailure::FileHeld.encode()),
+        FileState::Failed { at, why } => {
+            format!("{} {}: {why}", InfoFailure::FileNotWritten.encode(), time_text(*at))
+        }
     };
     let files = view.features.files.report().files();
     files.filter_map(|(path, file)| Some((path, line(file.state.as_ref()?)))).collect()

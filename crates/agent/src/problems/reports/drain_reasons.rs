@@ -1,4 +1,4 @@
-//! The reasons for drains. They travel among the details of a host's report, under a title that older releases do not show.
+//! The operators' reasons for drains. No tag has them, so those of other hosts come from their reports.
 
 use super::gathered::Gathered;
 use crate::cx::Cx;
@@ -6,44 +6,31 @@ use crate::records::View;
 use villein_core::text::Text;
 use villein_model::drain::DrainReason;
 use villein_model::limits::REPORT_PROBLEMS;
-use villein_model::peer::HostReport;
+use villein_model::report_details::ExplainedDrain;
 
-const TITLE: &str = "Drain reasons";
-
-/// The details that this host reports.
-pub(super) fn details(view: View<'_>) -> Vec<(String, String, String)> {
+/// The reasons that this host reports.
+pub(super) fn own(view: View<'_>) -> Vec<ExplainedDrain> {
     let all = view.features.health.report().drain_reasons();
-    all.filter_map(|(name, why)| detail(&name, &why)).take(REPORT_PROBLEMS).collect()
+    all.filter(|(_, reason)| reason.text().is_some())
+        .map(|(target, reason)| ExplainedDrain { target, reason })
+        .take(REPORT_PROBLEMS)
+        .collect()
 }
 
-/// The details that are kept of another host's report, which are bounded like its drains.
-pub(crate) fn kept(report: &HostReport) -> Vec<(String, String, String)> {
-    let names = report.drained_services.iter().map(|(name, _)| name.as_str()).chain([""]);
-    names.filter_map(|name| detail(name, &reported(report, name))).collect()
-}
-
-fn detail(name: &str, why: &DrainReason) -> Option<(String, String, String)> {
-    why.text().map(|text| (TITLE.to_owned(), name.to_owned(), text.to_owned()))
-}
-
-/// The reason for the drain of a service or an instance, or of the host if `name` is empty.
-pub(crate) fn reported(report: &HostReport, name: &str) -> DrainReason {
-    let found = report.details.iter().find(|(title, of, _)| title == TITLE && of == name);
-    found.map_or_default(|(.., text)| DrainReason::new(text.as_bytes()))
-}
-
-/// The same for any host, as far as it is known.
+/// The reason for the drain of a service or an instance on any host, or of that host if `target` is empty.
 pub(crate) fn of(
     host: &Text,
-    name: &str,
+    target: &str,
     gathered: Option<&Gathered>,
     view: View<'_>,
     cx: &Cx<'_>,
 ) -> DrainReason {
-    let found = if **host == *cx.node.name() {
-        view.features.health.report().drain_reasons().find(|(of, _)| of == name).map(|(_, why)| why)
-    } else {
-        gathered.and_then(|gathered| Some(reported(gathered.reports.get(host)?.as_ref().ok()?, name)))
-    };
-    found.unwrap_or_default()
+    if **host == *cx.node.name() {
+        let mut all = view.features.health.report().drain_reasons();
+        return all.find(|(name, _)| name == target).map_or_default(|(_, reason)| reason);
+    }
+    match gathered.and_then(|gathered| gathered.reports.get(host)) {
+        Some(Ok(report)) => report.details.drain_reason(target),
+        Some(Err(_)) | None => DrainReason::default(),
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: what another agent reports costs a bounded amount of memory here.
 
-use super::details;
+use super::{details, drain_reasons};
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::problems::cluster::jobs;
@@ -10,15 +10,13 @@ use crate::problems::cluster::services::Services;
 use crate::problems::{host, sites};
 use crate::records::View;
 use villein_core::member::Member;
-use villein_model::job_check::JobCheck;
 use villein_model::limits::{PROBLEM_TEXT, REPORT_PROBLEMS};
 use villein_model::peer::HostReport;
 use villein_model::presence::Presence;
 use villein_model::problem::row::Scope;
 use villein_model::problem::{Problem, kind};
+use villein_model::report_details::ReportDetails;
 use villein_model::service::endpoint::is_id;
-use villein_model::site_result::SiteResult;
-use villein_model::status_items::title;
 
 /// The report of this host.
 pub(crate) fn report(has_details: bool, view: View<'_>, cx: &Cx<'_>) -> HostReport {
@@ -32,20 +30,12 @@ pub(crate) fn report(has_details: bool, view: View<'_>, cx: &Cx<'_>) -> HostRepo
     let is_starting = cx.stale.is_some_and(|reason| !reason.is_fault()) && cx.node.others_live();
     findings.retain(|finding| !(is_starting && finding.kind() == kind::CONTACT));
 
-    let mut details = super::drain_reasons::details(view);
-    details.extend(sites::results(view, cx).iter().map(SiteResult::encode));
-    details.extend(jobs::own_checks(view, cx).into_iter().map(JobCheck::encode));
-    if has_details {
-        for (title, lines) in [
-            (title::CHECKS, details::checks(view)),
-            (title::SERVICES, details::services(view)),
-            (title::SERVICE_CHECKS, details::service_checks(view)),
-            (title::FILES, details::files(view)),
-            (title::DUTIES, details::duties(view)),
-        ] {
-            details.extend(lines.into_iter().map(|(name, text)| (title.to_owned(), name, text)));
-        }
-    }
+    let details = ReportDetails {
+        drains: drain_reasons::own(view),
+        sites: sites::results(view, cx),
+        job_checks: jobs::own_checks(view, cx),
+        descriptions: if has_details { details::descriptions(view) } else { Vec::new() },
+    };
 
     let accepted = cx.settings.dynamic.accepted_warnings.iter();
     let drained = drained_for(view, cx);
@@ -53,7 +43,6 @@ pub(crate) fn report(has_details: bool, view: View<'_>, cx: &Cx<'_>) -> HostRepo
     bounded(HostReport {
         version,
         unix_seconds: cx.clock.unix_seconds,
-        released_problems: Vec::new(),
         problems: findings,
         accepted: accepted.filter(|entry| entry.code.row().scope != Scope::Local).cloned().collect(),
         uptime_seconds: view.history.uptime(cx.clock.now).map(|time| time.as_secs()),

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use villein_model::problem::listed;
-use villein_model::status_items::service_counts;
+use villein_model::status_items::ServiceCounts;
 use villein_rpc::Text;
 use villein_rpc::response::{StatusFault, StatusItem};
 
@@ -86,9 +86,11 @@ pub(super) fn first(items: impl ExactSizeIterator<Item = String>) -> Vec<String>
 
 /// The services, the least healthy first; of many, their totals and the worst. `None` if the agent gives no counts.
 pub(super) fn services(items: &[StatusItem]) -> Option<Vec<String>> {
-    let counted =
-        |item| service_counts(item).map(|(healthy, total)| (u64::from(healthy), u64::from(total), item));
-    let mut all: Vec<(u64, u64, &StatusItem)> = items.iter().map(counted).collect::<Option<_>>()?;
+    let mut all = Vec::new();
+    for item in items {
+        let ServiceCounts { healthy, total } = ServiceCounts::decode(&item.text)?;
+        all.push((u64::from(healthy), u64::from(total), item));
+    }
     all.sort_by_cached_key(|&(healthy, total, _)| {
         ((healthy << 32) / total.max(1), Reverse(total.saturating_sub(healthy)))
     });

@@ -9,7 +9,6 @@ use villein_agent::ops::status::problems_json;
 use villein_agent::ops::why::service_problems;
 use villein_client::catalog::Catalog;
 use villein_client::warn;
-use villein_model::drain::DrainReason;
 use villein_model::problem::listed;
 use villein_model::render::instances::{self, Reasons};
 use villein_model::service::{Health, Instance, is_name};
@@ -244,7 +243,7 @@ fn rows(
         }
         if one.health == Health::Drained {
             for reason in drain_reasons(one, cluster) {
-                why = DrainReason::join(&why, Some(reason));
+                why = OutOfServiceLine { service: None, state: &why, reason: Some(reason) }.encode();
             }
         }
 
@@ -257,7 +256,9 @@ fn rows(
 
 /// The reasons of the drains in the cluster's status that apply to an instance.
 fn drain_reasons<'a>(one: Instance<'_>, cluster: &'a Status) -> Vec<&'a str> {
-    let drains = OutOfServiceLine::all_of(&one.host().name, &cluster.lists).into_iter();
+    let lists = cluster.lists.iter().filter(|list| list.title == title::OUT_OF_SERVICE);
+    let items = lists.flat_map(|list| &list.items).filter(|item| item.name == one.host().name);
+    let drains = items.filter_map(|item| str::from_utf8(&item.text).ok()).map(OutOfServiceLine::decode);
     let own =
         drains.filter(|drain| drain.service.is_none_or(|name| one.service().is(name) || one.label() == name));
     own.filter_map(|drain| drain.reason).collect()
@@ -268,7 +269,7 @@ fn last_result(one: Instance<'_>, report: &Status) -> Option<String> {
     let label = one.label();
     let list = report.lists.iter().find(|list| list.title == title::SERVICES)?;
     let line = list.items.iter().find(|item| item.name == *label)?.text.to_string();
-    InstanceLine::parse(&line).check.map(str::to_owned)
+    InstanceLine::decode(&line).check.map(str::to_owned)
 }
 
 #[cfg(test)]

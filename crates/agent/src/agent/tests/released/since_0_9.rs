@@ -11,12 +11,11 @@ use villein_config::guard::protocol::GuardStatus;
 use villein_core::catalog::List;
 use villein_core::time::Duration;
 use villein_model::alerts::{AlertId, Exchange, Ledger, News};
-use villein_model::job_check::JobCheck;
 use villein_model::marker::Marker;
 use villein_model::outages::{DepartureMemory, OutageDigest, Outages};
 use villein_model::peer::{HostReport, PeerMessage, trailer};
 use villein_model::problem::Code;
-use villein_model::site_result::{SiteRequest, SiteResult};
+use villein_model::report_details::{JobCheck, ReportDetails, SiteRequest, SiteResult};
 
 /// One message in each line: its name, a space, and its bytes in hexadecimal.
 const MESSAGES: &str = include_str!("../../../../tests/golden/messages-0.9.0");
@@ -85,15 +84,13 @@ fn report_with_sites_and_job_checks_decodes_and_is_sent_unchanged() {
         version: "0.9.0".into(),
         unix_seconds: 12,
         problems: vec![problem("job-overdue", false), problem("file-not-loaded", false)],
-        details: vec![site.encode(), job.clone().encode()],
+        details: ReportDetails { sites: vec![site], job_checks: vec![job], ..ReportDetails::default() },
         ..HostReport::default()
     };
     let outages: OutageDigest = postcard::from_bytes(&[21, 22, 23, 24, 25, 26, 1]).expect("it is a digest");
 
     let decoded = HostReport::decode(&pinned("report", &report.clone().encode(outages, &[])));
-    assert_eq!(decoded.as_ref(), Some(&report));
-    assert_eq!(SiteResult::decode(&report.details[0]), Some(site));
-    assert_eq!(JobCheck::decode(&report.details[1]), Some(job));
+    assert_eq!(decoded, Some(report));
 }
 
 #[test]
