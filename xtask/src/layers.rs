@@ -13,7 +13,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
             "client",
             "cx",
             "features",
-            "records",
+            "records", "monitor", "view",
             "problems",
             "ops",
             "api",
@@ -205,7 +205,7 @@ mod tests {
         for (file, code, count) in [
             ("records/history.rs", "use crate::problems::host;", 1),
             ("problems/sites.rs", "use crate::ops::status;", 1),
-            ("problems/sites.rs", "use crate::records::View;", 0),
+            ("problems/sites.rs", "use crate::view::View;", 0),
         ] {
             assert_eq!(problems(&format!("agent/src/{file}"), code).len(), count, "{file}: {code}");
         }

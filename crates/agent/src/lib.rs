@@ -24,10 +24,12 @@ pub mod client;
 pub mod cx;
 pub mod features;
 pub mod io;
+pub mod monitor;
 pub mod ops;
 mod problems;
 pub mod recording;
 pub mod records;
+mod view;
 
 pub use agent::Agent;
 pub use agent::observer::Heard;

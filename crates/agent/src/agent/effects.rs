@@ -10,8 +10,8 @@ use crate::cx::state_file::StateFiles;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
 use crate::io::{Outbox, SyncTarget};
 use crate::ops::reload::Answer;
-use crate::records;
-use crate::records::config::Setback;
+use crate::cx::part;
+use crate::monitor::config::Setback;
 use std::path::Path;
 use villein_config::entry::service::ServiceRule;
 use villein_core::command::{Command, CommandId};
@@ -244,7 +244,7 @@ impl Agent {
         with_cx!(self, out, |cx| {
             self.rpc.pump_monitors(cx);
             self.rpc.close_all(cx);
-            self.ops.handle(records::Input::Exit, &mut self.features, cx);
+            self.ops.handle(part::Input::Exit, &mut self.features, cx);
             self.http.close_all(cx);
             self.consul.close_all(cx);
             StateFiles::on_exit(cx);

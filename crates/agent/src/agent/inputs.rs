@@ -6,8 +6,8 @@ use crate::cx::Cx;
 use crate::cx::faults::Fault;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
 use crate::io::{Input, Outbox, SyncTarget};
-use crate::records;
-use crate::records::config::Setback;
+use crate::cx::part;
+use crate::monitor::config::Setback;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::io::{self as node_io, StreamEvent, StreamId};
 use villein_core::mdns;
@@ -140,11 +140,11 @@ impl Agent {
         self.send(duties::Input::ProcessStarted, out);
         self.send(exec::Input::ProcessStarted, out);
         self.drive_node(node_io::Input::Tick, out);
-        self.send_to_ops(records::Input::Restore, out);
+        self.send_to_ops(part::Input::Restore, out);
         // Files are read in order, so the drains are known before their instances.
         self.send(health::Input::ProcessStarted, out);
         self.send(instances::Input::ProcessStarted, out);
-        self.send_to_ops(records::Input::Start, out);
+        self.send_to_ops(part::Input::Start, out);
         self.send(cluster::Input::NodeStarted, out);
     }
 

@@ -139,7 +139,7 @@ macro_rules! with_cx {
     }};
 }
 
-/// The [`View`](crate::records::View) of an agent.
+/// The [`View`](crate::view::View) of an agent.
 macro_rules! view {
     ($agent:ident) => {
         crate::ops::view_of!($agent.ops, &$agent.features)
@@ -355,7 +355,7 @@ impl Agent {
     }
 
     /// Gives all operations an input.
-    fn send_to_ops(&mut self, input: crate::records::Input, out: &mut Outbox) {
+    fn send_to_ops(&mut self, input: crate::cx::part::Input, out: &mut Outbox) {
         with_cx!(self, out, |cx| self.ops.handle(input, &mut self.features, cx));
     }
 

@@ -7,9 +7,9 @@ use crate::features::cluster::{self, EnrollmentChange};
 use crate::features::files;
 use crate::io::Outbox;
 use crate::ops::reload::{Answer, review};
-use crate::records;
-use crate::records::config::Setback;
-use crate::records::refused::running_files;
+use crate::cx::part;
+use crate::monitor::config::Setback;
+use crate::monitor::refused::running_files;
 use villein_config::generation::Generation;
 use villein_config::lists::Lists;
 use villein_core::note::Level;
@@ -163,7 +163,7 @@ impl Agent {
                 cx.announce(notice);
             }
             self.features.reload(cx);
-            self.ops.handle(records::Input::Reload, &mut self.features, cx);
+            self.ops.handle(part::Input::Reload, &mut self.features, cx);
             if let Some(tags) = plan.configured_tags {
                 self.features.handle(cluster::Input::ConfiguredTags(tags), cx);
             }

@@ -8,7 +8,7 @@ use crate::cx::state_file::StateFiles;
 use crate::features::cluster::LifecycleState;
 use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
 use crate::io::Outbox;
-use crate::records;
+use crate::cx::part;
 use villein_core::time::{Instant, earliest};
 use villein_model::contact::{Contact, StaleReason};
 
@@ -74,7 +74,7 @@ impl Agent {
         with_cx!(self, out, |cx| {
             self.fan_outs.advance(cx);
             self.consul.on_tick(self.is_tick, sources!(self), cx);
-            self.ops.handle(records::Input::Tick, &mut self.features, cx);
+            self.ops.handle(part::Input::Tick, &mut self.features, cx);
             self.http.on_tick(cx);
             self.http.continue_lists(self.is_tick, view!(self), cx);
             self.rpc.on_tick(cx);

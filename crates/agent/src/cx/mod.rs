@@ -17,6 +17,7 @@ pub(crate) mod host_records;
 pub(crate) mod ids;
 pub(crate) mod log;
 pub(crate) mod member_cache;
+pub(crate) mod part;
 pub(crate) mod refusals;
 pub(crate) mod request;
 pub(crate) mod state_file;

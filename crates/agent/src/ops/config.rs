@@ -7,7 +7,7 @@
 use crate::cx::Cx;
 use crate::cx::log::level_name;
 use crate::cx::request::{RequestId, Response};
-use crate::records::View;
+use crate::view::View;
 use serde_json::Value;
 use std::path::Path;
 use villein_config::listing::leaves::{self, HIDDEN};

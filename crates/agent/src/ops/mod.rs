@@ -27,8 +27,8 @@ use self::why::Why;
 use crate::cx::Cx;
 use crate::cx::state_file::StateFile;
 use crate::features::Features;
-use crate::records::Input;
-use crate::records::backends::Backends;
+use crate::cx::part::Input;
+use crate::monitor::backends::Backends;
 use crate::records::catalog_file::CatalogFile;
 use crate::records::catch_up::CatchUp;
 use crate::records::departures::Departures;
@@ -36,11 +36,11 @@ use crate::records::discovery::Discovery;
 use crate::records::history::History;
 use crate::records::history_file::HistoryFile;
 use crate::records::journal::Journal;
-use crate::records::local_state::LocalState;
+use crate::monitor::local_state::LocalState;
 use crate::records::own_list::OwnList;
 use crate::records::queued_departures::QueuedDepartures;
 use crate::records::service_events::ServiceEvents;
-use crate::records::sites::Sites;
+use crate::monitor::sites::Sites;
 use crate::records::stored_changes::StoredChanges;
 use villein_config::{Settings, Sources};
 use villein_core::time::{Instant, earliest};
@@ -83,10 +83,10 @@ pub(crate) struct Seeds {
     pub(crate) index: [u8; 32],
 }
 
-/// Makes the [`View`](crate::records::View). A method cannot, because its user borrows another operation at the same time.
+/// Makes the [`View`](crate::view::View). A method cannot, because its user borrows another operation at the same time.
 macro_rules! view_of {
     ($ops:expr, $features:expr) => {
-        crate::records::View {
+        crate::view::View {
             features: $features,
             history: &$ops.history,
             journal: &$ops.journal,

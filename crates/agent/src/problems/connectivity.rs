@@ -4,7 +4,7 @@ use super::reports::gathered::Gathered;
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
 use crate::features::cluster::{JoinFailure, JoinFailureKind};
-use crate::records::View;
+use crate::view::View;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Status;
 use villein_core::text::Text;

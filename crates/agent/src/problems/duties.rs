@@ -2,7 +2,7 @@
 
 use crate::cx::Cx;
 use crate::features::duties::Summary;
-use crate::records::View;
+use crate::view::View;
 use crate::records::history::ChangeKind;
 use villein_core::text::Text;
 use villein_core::time::Duration;

@@ -1,4 +1,4 @@
-//! The problems of sites, from the [site checks](crate::records::sites) of all hosts.
+//! The problems of sites, from the [site checks](crate::monitor::sites) of all hosts.
 //!
 //! Each host reports what it has seen, also that a request passes: only that proves a repair. Invariant: however many hosts
 //! check a site, it has either one problem, or one for each failing host of its duty.
@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::reports::gathered::Gathered;
 use super::site_failure;
 use crate::cx::Cx;
-use crate::records::View;
-use crate::records::sites::{Site, Verdict, serving_member};
+use crate::view::View;
+use crate::monitor::sites::{Site, Verdict, serving_member};
 use villein_config::entry::check::Method;
 use villein_core::member::Member;
 use villein_core::text::Text;

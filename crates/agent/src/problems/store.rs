@@ -3,7 +3,7 @@
 use super::reports::gathered::Gathered;
 use crate::cx::Cx;
 use crate::features::store::Obstacle;
-use crate::records::View;
+use crate::view::View;
 use villein_core::store::{Leadership, Link, Observation, Phase};
 use villein_core::text::Text;
 use villein_core::time::Duration;

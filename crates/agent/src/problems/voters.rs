@@ -1,7 +1,7 @@
 //! Problems of the voter list and of the store that decides it.
 
 use crate::cx::Cx;
-use crate::records::View;
+use crate::view::View;
 use villein_core::gotext::duration;
 use villein_core::store::{Divergence, Link, Phase, are_related};
 use villein_core::text::Text;

@@ -5,7 +5,7 @@
 //!
 //! Invariant: a power loss undoes neither a drain, nor the arrival of an instance that a handler knows, once they are written.
 
-use super::Input;
+use crate::cx::part::Input;
 use super::service_events::{Audience, ServiceEvents};
 use crate::cx::file_stamps::{FileKey, FileStamp, FileStamps};
 use crate::cx::state_file::{Outcome, StateFile};

@@ -6,7 +6,7 @@
 //!
 //! Invariant: applying the events of all runs in order yields the present members.
 
-use super::Input;
+use crate::cx::part::Input;
 use super::service_events::{Audience, ServiceEvents};
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::cx::{Cx, host_records};

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Input;
+use crate::cx::part::Input;
 use super::late_departures::{LateDepartures, Testimonies, Verdict};
 use super::own_services::OwnServices;
 use crate::cx::Cx;

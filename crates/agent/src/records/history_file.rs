@@ -4,7 +4,7 @@
 //!
 //! Invariant: except at the exit, the file is written only after a change, and at most once in [`HISTORY_WRITE_PAUSE`].
 
-use super::Input;
+use crate::cx::part::Input;
 use super::history::{Before, Change, ChangeKind, History};
 use super::journal::{Journal, SavedRecord};
 use crate::cx::Cx;

@@ -8,36 +8,22 @@
 //!   `queued_departures` and `stored_changes` decide when the state files may follow.
 //! - `discovery` tracks the indexes and readers of the Consul API.
 //! - `own_list` assembles this host's list in the catalog, and `notifiers` follows who else runs its handlers of `problem`.
-//! - `sites` runs the site checks, and keeps their results. `backends` does the same for the backends that generated files list.
-//! - `local_state`, with `config` and `tls`, has the facts about this host that belong to no feature.
 //!
-//! A record may read the reports of all features, and may act to keep itself current. It does not judge what it has seen: that
-//! is left to `problems`, which reads it through the [`View`].
+//! A record reads and writes its own state file, and probes nothing. It does not judge what it has seen: that is left to
+//! `problems`, which reads it through the [`View`](crate::view::View).
 
-pub(crate) mod backends;
 pub mod catalog_file;
 pub mod catch_up;
-pub(crate) mod config;
 pub mod departures;
 pub(crate) mod discovery;
 pub(crate) mod history;
 pub mod history_file;
-mod input;
 pub(crate) mod journal;
 mod late_departures;
-pub(crate) mod local_state;
 pub(crate) mod notifiers;
 pub(crate) mod own_list;
 mod own_services;
 pub(crate) mod queued_departures;
-pub mod refused;
-pub(crate) mod secret_files;
 pub(crate) mod service_events;
-pub(crate) mod sites;
 pub(crate) mod stored_changes;
 pub(crate) mod timeline;
-pub(crate) mod tls;
-mod view;
-
-pub(crate) use self::input::Input;
-pub(crate) use self::view::View;

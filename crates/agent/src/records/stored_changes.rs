@@ -4,7 +4,7 @@
 //!
 //! Invariant: a change counts as stored only after a sync that began later, and before whose answer no write has failed.
 
-use super::Input;
+use crate::cx::part::Input;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::faults::FailedFile;

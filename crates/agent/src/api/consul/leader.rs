@@ -4,7 +4,7 @@
 
 use crate::cx::Cx;
 use crate::features::store::Obstacle;
-use crate::records::View;
+use crate::view::View;
 use std::net::SocketAddr;
 use villein_core::store::Seat;
 use villein_model::voters::may_work;

@@ -9,7 +9,7 @@ use super::{Sources, params, refuse, tags};
 use crate::api::http::request::Request;
 use crate::api::http::response::{JSON, Response};
 use crate::cx::Cx;
-use crate::records::View;
+use crate::view::View;
 use serde_json::{Value, json};
 use villein_config::entry::service::Source;
 use villein_core::member::Member;

@@ -35,7 +35,7 @@ use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::refusals::Refusals;
 use crate::cx::request::{KvClient, RegisterError, RequestId, RequestKind, Response as Outcome};
-use crate::records::View;
+use crate::view::View;
 use crate::records::discovery::Discovery;
 use crate::records::discovery::index::Topic;
 use crate::records::discovery::readers::Client;

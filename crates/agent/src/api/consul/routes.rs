@@ -16,7 +16,7 @@ use crate::cx::effect::Effect;
 use crate::cx::request::{
     CheckAccess, CheckChange, HostChecks, InstanceChange, KeptChecks, Maintenance, RequestId,
 };
-use crate::records::View;
+use crate::view::View;
 use crate::records::discovery::index::Topic;
 use crate::records::discovery::readers::{Client, Subscription};
 use std::net::SocketAddr;

@@ -32,7 +32,7 @@ use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RegisterError, RequestId, RequestKind, Response as Outcome};
 use crate::cx::state_file::{self, StateFile};
 use crate::ops::status::{self, StatusCollector};
-use crate::records::View;
+use crate::view::View;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -13,7 +13,7 @@ use crate::api::access::Need;
 use crate::cx::Cx;
 use crate::ops::status::StatusCollector;
 use crate::ops::why;
-use crate::records::View;
+use crate::view::View;
 use serde_json::{Map, Value, json};
 use std::net::SocketAddr;
 use villein_config::entry::registration_json::from_json;

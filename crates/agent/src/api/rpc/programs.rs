@@ -8,7 +8,7 @@ use super::lists::{self, Wanted};
 use super::session::{Outcome, Session};
 use crate::cx::Cx;
 use crate::cx::request::RequestId;
-use crate::records::View;
+use crate::view::View;
 use villein_core::text::Text;
 use villein_model::contact::StaleReason;
 use villein_model::io::Conn;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::cx::Cx;
 use crate::features::handlers::HandlerCounts;
 use crate::problems::reports::details;
-use crate::records::View;
+use crate::view::View;
 use villein_config::entry::handler::Handler;
 use villein_config::entry::service::Source;
 use villein_core::member::{MemberHead, Status};

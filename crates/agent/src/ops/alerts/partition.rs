@@ -16,7 +16,7 @@ use crate::cx::Cx;
 use crate::ops::status::StatusCollector;
 use crate::problems::causes::assessment::Assessment;
 use crate::problems::connectivity::may_be_partitioned;
-use crate::records::View;
+use crate::view::View;
 use crate::records::history::{ChangeKind, History};
 use villein_core::member::Status;
 use villein_core::text::Text;

@@ -2,7 +2,7 @@
 
 use crate::cx::Cx;
 use crate::ops::status::StatusCollector;
-use crate::records::View;
+use crate::view::View;
 use villein_core::time::{Instant, earliest};
 
 #[derive(Debug, Default)]

@@ -13,7 +13,7 @@ use crate::cx::Cx;
 use crate::ops::status::StatusCollector;
 use crate::problems::causes::assessment::Assessment;
 use crate::problems::connectivity::may_be_partitioned;
-use crate::records::View;
+use crate::view::View;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_model::alerts::{Alert, AlertId, Ledger, News, State};

@@ -21,7 +21,7 @@ use self::watch::Watch;
 use crate::cx::Cx;
 use crate::cx::effect::{DoctorCall, ReplyTo};
 use crate::cx::request::{RequestId, Response};
-use crate::records::View;
+use crate::view::View;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};

@@ -6,7 +6,7 @@
 use crate::cx::Cx;
 use crate::cx::effect::{DoctorCall, ReplyTo};
 use crate::problems::host;
-use crate::records::View;
+use crate::view::View;
 use std::fmt;
 use std::net::SocketAddr;
 use villein_core::command::Command;

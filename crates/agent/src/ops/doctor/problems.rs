@@ -8,7 +8,7 @@ use super::probe::Test;
 use crate::cx::Cx;
 use crate::problems::cluster::absence;
 use crate::problems::keyless::RUNS_WITHOUT_KEY;
-use crate::records::View;
+use crate::view::View;
 use std::net::SocketAddr;
 use villein_core::exchange_error::ExchangeError;
 use villein_core::member::{Absence, Member, PeerKind};

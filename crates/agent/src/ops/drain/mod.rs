@@ -20,7 +20,7 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::RequestId;
 use crate::features::{Features, dns, files};
-use crate::records::Input;
+use crate::cx::part::Input;
 use crate::records::catalog_file::CatalogFile;
 use crate::records::discovery::Discovery;
 use villein_core::command::Reply;

@@ -6,7 +6,7 @@ use super::findings::Findings;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::features::files::{Evidence, FileState, HoldReason};
-use crate::records::View;
+use crate::view::View;
 use villein_core::time::Instant;
 use villein_model::limits::RELOAD_WAIT;
 

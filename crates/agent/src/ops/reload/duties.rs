@@ -6,7 +6,7 @@
 use super::findings::{Action, Findings, HarmKind, Kind};
 use crate::cx::Cx;
 use crate::features::duties::LeaseState;
-use crate::records::View;
+use crate::view::View;
 use std::net::IpAddr;
 use villein_config::Dynamic;
 use villein_config::entry::duty::DutyRule;

@@ -18,7 +18,7 @@ use crate::cx::ids::FanOutOwner;
 use crate::features::duties::Listing;
 use crate::features::files::{Arrival, Cluster, Fate, FileEffect, Previews, Proposal};
 use crate::io::render::{RenderId, RenderOutput};
-use crate::records::View;
+use crate::view::View;
 use std::sync::Arc;
 use villein_config::generation::Generation;
 use villein_config::lists::{FileSet, Verdict};

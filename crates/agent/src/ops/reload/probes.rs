@@ -8,7 +8,7 @@ use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use crate::features::duties::{LeaseState, check_environment};
 use crate::features::health::Trial;
-use crate::records::View;
+use crate::view::View;
 use std::net::IpAddr;
 use villein_config::Dynamic;
 use villein_config::entry::check::{CheckRule, Method};

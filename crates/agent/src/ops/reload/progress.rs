@@ -5,7 +5,7 @@
 use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::features::files::Wait;
-use crate::records::View;
+use crate::view::View;
 use villein_core::time::Instant;
 use villein_model::limits::RELOAD_PROGRESS;
 use villein_rpc::Reply;

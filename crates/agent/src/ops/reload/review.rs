@@ -1,11 +1,11 @@
-//! Compares the configuration on disk with what runs, for the warnings of [`ConfigState`](crate::records::config::ConfigState).
+//! Compares the configuration on disk with what runs, for the warnings of [`ConfigState`](crate::monitor::config::ConfigState).
 //!
 //! After a refusal or a rollback, the `files` and `duties` that run are not those of the accepted configuration. So they are compared
 //! with the entries and the templates in use. Invariant: white space, and the division into files, make no difference.
 
 use crate::cx::Cx;
-use crate::records::View;
-use crate::records::config::OnDisk;
+use crate::view::View;
+use crate::monitor::config::OnDisk;
 use villein_config::File;
 use villein_config::entry::file::{FileRule, Source};
 use villein_config::merge::merge;

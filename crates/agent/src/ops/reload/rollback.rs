@@ -8,7 +8,7 @@ use super::preview::Answer;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, Restoration};
 use crate::features::files::{Cluster, Evidence, Fate, FileEffect, FileState, HoldReason, Previews};
-use crate::records::View;
+use crate::view::View;
 use std::path::PathBuf;
 use villein_config::Dynamic;
 use villein_config::entry::file::FileRule;

@@ -8,7 +8,7 @@ use crate::cx::ids::ChildOwner;
 use crate::features::duties::check_environment;
 use crate::features::health::{Trial, Verdicts};
 use crate::problems::site_failure;
-use crate::records::View;
+use crate::view::View;
 use villein_config::Dynamic;
 use villein_config::entry::check::{CheckRule, Method, ProbeOptions};
 use villein_config::entry::duty::DutyRule;

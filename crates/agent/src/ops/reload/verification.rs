@@ -12,7 +12,7 @@ use super::rollback::{Outcome, Previous, Rollback};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::features::files::{Fate, FileEffect, FileState, ReloadFault};
-use crate::records::View;
+use crate::view::View;
 use villein_config::Dynamic;
 use villein_config::generation::{Entry, Generation};
 use villein_core::note::Level;

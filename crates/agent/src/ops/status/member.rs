@@ -9,7 +9,7 @@ use crate::problems::cluster::members::{of_member, unresponsive};
 use crate::problems::cluster::services::Services;
 use crate::problems::cluster::{self, absence};
 use crate::problems::reports::gathered::Gathered;
-use crate::records::View;
+use crate::view::View;
 use villein_core::member::{Absence, Member, PeerKind};
 use villein_core::text::Text;
 use villein_model::host::Host;

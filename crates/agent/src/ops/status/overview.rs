@@ -12,7 +12,7 @@ use crate::problems::reports::gathered::{self, Gathered};
 use crate::problems::reports::{drain_reasons, own};
 use crate::problems::sites::Results;
 use crate::problems::{duties, store};
-use crate::records::View;
+use crate::view::View;
 use crate::records::history::{Change, History};
 use crate::records::notifiers::Candidates;
 use villein_core::member::{Member, MemberHead, PeerKind, Status as State};

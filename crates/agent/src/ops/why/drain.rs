@@ -3,7 +3,7 @@
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::problems::reports::own::{self, can_report};
-use crate::records::View;
+use crate::view::View;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_model::out_of_service::OutOfService;

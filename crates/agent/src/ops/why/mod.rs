@@ -16,7 +16,7 @@ use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::cx::request::{RequestId, Response};
 use crate::problems::cluster::absence;
-use crate::records::View;
+use crate::view::View;
 use crate::records::journal::{Outlier, Trace};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

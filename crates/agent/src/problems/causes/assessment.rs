@@ -9,7 +9,7 @@ use crate::cx::Cx;
 use crate::problems::cluster::services::Services;
 use crate::problems::reports::gathered::Gathered;
 use crate::problems::{cluster, host, sites, voters};
-use crate::records::View;
+use crate::view::View;
 use villein_core::text::Text;
 use villein_model::alerts::AlertId;
 use villein_model::contact::StaleReason;

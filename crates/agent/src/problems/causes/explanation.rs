@@ -7,7 +7,7 @@ use super::maintenance::{Maintenance, PlannedWork};
 use crate::cx::Cx;
 use crate::problems::cluster::services::Services;
 use crate::problems::reports::gathered::Gathered;
-use crate::records::View;
+use crate::view::View;
 use crate::records::departures::Departures;
 use crate::records::history::{ChangeKind, History};
 use std::fmt;

@@ -5,7 +5,7 @@
 
 use crate::cx::Cx;
 use crate::features::duties::AddressSet;
-use crate::records::View;
+use crate::view::View;
 use villein_core::text::Text;
 use villein_model::limits::PROBLEM_NAMES;
 use villein_model::problem::{Code, Problem, listed};

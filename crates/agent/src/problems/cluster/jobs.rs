@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::cx::Cx;
 use crate::problems::reports::gathered::Gathered;
-use crate::records::View;
+use crate::view::View;
 use crate::records::history::InstanceChanges;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;

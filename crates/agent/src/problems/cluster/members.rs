@@ -3,7 +3,7 @@
 use super::absence;
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
-use crate::records::View;
+use crate::view::View;
 use villein_core::member::{MemberHead, Status};
 use villein_core::time::Duration;
 use villein_model::limits::FLAPPING;

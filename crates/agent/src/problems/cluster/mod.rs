@@ -18,7 +18,7 @@ use self::services::Services;
 use crate::cx::Cx;
 use crate::problems::reports::gathered::Gathered;
 use crate::problems::{connectivity, duties, host, instances, keyless, sites, store, voters};
-use crate::records::View;
+use crate::view::View;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::Duration;

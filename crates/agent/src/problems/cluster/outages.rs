@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::members::failed;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
-use crate::records::View;
+use crate::view::View;
 use crate::records::departures::seconds;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::outages::ReportedOutages;
 use crate::cx::Cx;
-use crate::records::View;
+use crate::view::View;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_model::problem::row::Subject;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::cx::Cx;
-use crate::records::View;
+use crate::view::View;
 use villein_config::entry::check::CheckTarget;
 use villein_core::time::Duration;
 use villein_model::io::tls::Validity;

@@ -3,7 +3,7 @@
 //! Invariant: it names only keys and paths. A value or an error may quote a secret, and every user may read problems.
 
 use crate::cx::Cx;
-use crate::records::config::{ConfigState, Setback};
+use crate::monitor::config::{ConfigState, Setback};
 use villein_config::reload::Unapplied;
 use villein_core::text::Text;
 use villein_model::problem::{Age, Code, Problem, listed};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::cx::Cx;
 use crate::cx::announced_prefixes::{AnnouncedPrefixes, MissingPrefix};
-use crate::records::View;
+use crate::view::View;
 use villein_core::text::Text;
 use villein_model::encryption::Fault;
 use villein_model::limits::UNVERIFIED_KEYS;

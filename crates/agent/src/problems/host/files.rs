@@ -7,7 +7,7 @@ use crate::features::duties::LeaseState;
 use crate::features::files::{
     Abstention, Doubt, Evidence, FileReport, FileState, HoldReason, ProgramReport, ReloadFault, Wait,
 };
-use crate::records::View;
+use crate::view::View;
 use villein_config::entry::file::{FileRule, Source};
 use villein_core::store::{Link, kv};
 use villein_core::text::Text;

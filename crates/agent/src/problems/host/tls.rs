@@ -1,6 +1,6 @@
 //! The problems of TLS listeners whose files cannot be read or used.
 
-use crate::records::tls::{Listener, TlsListeners};
+use crate::monitor::tls::{Listener, TlsListeners};
 use villein_core::time::Instant;
 use villein_model::limits::STEP_OVERDUE;
 use villein_model::problem::{Code, Problem};

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cx::Cx;
-use crate::records::View;
+use crate::view::View;
 use villein_core::text::Text;
 use villein_model::limits::REPORT_PROBLEMS;
 use villein_model::problem::{Code, Dependency, Problem, listed};

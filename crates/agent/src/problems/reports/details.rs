@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::features::duties::LeaseState;
 use crate::features::files::{FileState, summary};
 use crate::features::health::{CheckOutcome, CheckResult};
-use crate::records::View;
+use crate::view::View;
 use villein_config::entry::check::{CheckRule, Method};
 use villein_core::gotext::duration;
 use villein_model::report_details::{Description, Section};

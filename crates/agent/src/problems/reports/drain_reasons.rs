@@ -2,7 +2,7 @@
 
 use super::gathered::Gathered;
 use crate::cx::Cx;
-use crate::records::View;
+use crate::view::View;
 use villein_core::text::Text;
 use villein_model::drain::DrainReason;
 use villein_model::limits::REPORT_PROBLEMS;

@@ -8,7 +8,7 @@ use crate::cx::fanout::NoAnswer;
 use crate::problems::cluster::jobs;
 use crate::problems::cluster::services::Services;
 use crate::problems::{host, sites};
-use crate::records::View;
+use crate::view::View;
 use villein_core::member::Member;
 use villein_model::limits::{PROBLEM_TEXT, REPORT_PROBLEMS};
 use villein_model::peer::HostReport;

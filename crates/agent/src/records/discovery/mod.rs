@@ -11,7 +11,7 @@ use self::file::ReadersFile;
 use self::index::Index;
 use self::readers::Readers;
 use crate::cx::Cx;
-use crate::records::Input;
+use crate::cx::part::Input;
 use villein_model::io::{FileContents, FileId};
 
 #[derive(Debug)]

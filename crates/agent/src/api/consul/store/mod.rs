@@ -17,7 +17,7 @@ use crate::api::http::request::{Method, Request};
 use crate::api::http::response::Response;
 use crate::cx::Cx;
 use crate::cx::request::KvAsk;
-use crate::records::View;
+use crate::view::View;
 use std::net::SocketAddr;
 use villein_core::store::kv::{self, Block, Change, Error, Op, Query, Read, Scope, Verb};
 use villein_core::text::Text;

@@ -7,7 +7,7 @@
 
 use crate::cx::Cx;
 use crate::cx::state_file::StateFile;
-use crate::records::View;
+use crate::view::View;
 use serde::{Deserialize, Serialize};
 use villein_config::entry::file::FileRule;
 use villein_config::generation::{Generation, Withdrawn};

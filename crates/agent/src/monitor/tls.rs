@@ -2,7 +2,7 @@
 //!
 //! Invariant: a listener has at most one read under way, so results arrive in order, and a hung disk holds one thread.
 
-use super::Input;
+use crate::cx::part::Input;
 use crate::cx::Cx;
 use std::path::Path;
 use villein_core::note::Level;

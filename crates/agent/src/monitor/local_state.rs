@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Input;
+use crate::cx::part::Input;
 use super::config::ConfigState;
 use super::refused::Refused;
 use super::secret_files::ReadableSecrets;

@@ -3,7 +3,7 @@
 //! It knows the outcome of the last reload, and has the driver read the files now and then. `ops/reload/review.rs` compares them.
 //! Invariant: a review changes only warnings, and runs no command.
 
-use super::Input;
+use crate::cx::part::Input;
 use crate::cx::Cx;
 use std::path::{Path, PathBuf};
 use villein_config::Sources;

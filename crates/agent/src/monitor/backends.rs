@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Input;
+use crate::cx::part::Input;
 use super::sites::serving_member;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the agent only looks. It changes no permissions, and runs whatever it finds.
 
-use super::Input;
+use crate::cx::part::Input;
 use crate::cx::Cx;
 use std::path::PathBuf;
 use villein_config::Sources;

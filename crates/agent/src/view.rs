@@ -1,12 +1,12 @@
-//! What those who describe the agent may read: the reports of the features, and the records.
+//! What those who describe the agent may read: the reports of the features, the records, and the results of the monitors.
 
-use super::backends::Backends;
-use super::departures::Departures;
-use super::history::History;
-use super::journal::Journal;
-use super::local_state::LocalState;
-use super::own_list::OwnList;
-use super::sites::Sites;
+use crate::monitor::backends::Backends;
+use crate::records::departures::Departures;
+use crate::records::history::History;
+use crate::records::journal::Journal;
+use crate::monitor::local_state::LocalState;
+use crate::records::own_list::OwnList;
+use crate::monitor::sites::Sites;
 use crate::features::Features;
 
 /// Read-only state of the agent, for those who describe it.

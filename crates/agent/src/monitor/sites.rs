@@ -4,7 +4,7 @@
 //! the problems. Invariants: a result changes nothing but reports, and whether
 //! the program of a generated file counts as running. A host that is not expected to serve has no result.
 
-use super::Input;
+use crate::cx::part::Input;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use crate::features::health::Trial;
