@@ -1,13 +1,13 @@
 //! What those who describe the agent may read: the reports of the features, the records, and the results of the monitors.
 
+use crate::features::Features;
 use crate::monitor::backends::Backends;
+use crate::monitor::local_state::LocalState;
+use crate::monitor::sites::Sites;
 use crate::records::departures::Departures;
 use crate::records::history::History;
 use crate::records::journal::Journal;
-use crate::monitor::local_state::LocalState;
 use crate::records::own_list::OwnList;
-use crate::monitor::sites::Sites;
-use crate::features::Features;
 
 /// Read-only state of the agent, for those who describe it.
 #[derive(Clone, Copy, Debug)]

@@ -36,7 +36,7 @@ impl Agent {
     /// Whether no instance or leader is missing because this agent has just started.
     pub fn knows_instances(&self) -> bool {
         self.catalog.is_complete()
-            && self.ops.catalog_file.is_read()
+            && self.parts.catalog_file.is_read()
             && !self.features.duties.report().is_loading_leaders()
     }
 
@@ -67,7 +67,7 @@ impl Agent {
 
     /// Publishes this host's list, if this part has changed it.
     pub(super) fn announce(&mut self, part: ListPart, unix_seconds: u64, out: &mut Outbox) {
-        if let Some(list) = with_cx!(self, out, |cx| self.ops.own_list.update(part, cx)) {
+        if let Some(list) = with_cx!(self, out, |cx| self.parts.own_list.update(part, cx)) {
             self.drive_catalog(Input::Publish { list, unix_seconds }, out);
         }
     }

@@ -5,13 +5,13 @@
 use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::cx::file_stamps::FileKey;
+use crate::cx::part;
 use crate::cx::request::{KvAnswer, KvClient, Response};
 use crate::cx::state_file::StateFiles;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
 use crate::io::{Outbox, SyncTarget};
-use crate::ops::reload::Answer;
-use crate::cx::part;
 use crate::monitor::config::Setback;
+use crate::ops::reload::Answer;
 use std::path::Path;
 use villein_config::entry::service::ServiceRule;
 use villein_core::command::{Command, CommandId};
@@ -54,7 +54,7 @@ impl Agent {
                 Effect::Announce(part) => self.announce(part, unix_seconds, out),
                 Effect::WithdrawInstances => self.withdraw_instances(unix_seconds, out),
                 Effect::TlsFileWritten(path) => self.on_tls_file_written(&path, out),
-                Effect::HurryCatalog => self.ops.catalog_file.hurry(&self.file_stamps, self.clock.now),
+                Effect::HurryCatalog => self.parts.catalog_file.hurry(&self.file_stamps, self.clock.now),
                 Effect::RecordFileStamp(file, stamp) => self.record_file_stamp(file, stamp),
                 Effect::HurrySnapshot => self.node.hurry_snapshot(self.clock.now),
                 Effect::SyncSnapshot => self.sync_snapshot(out),
@@ -104,7 +104,7 @@ impl Agent {
 
     fn replace_keyring(&mut self, keyring: Keyring, out: &mut Outbox) {
         self.node.replace_keyring(keyring);
-        with_cx!(self, out, |cx| self.ops.local.on_keyring_changed(cx));
+        with_cx!(self, out, |cx| self.parts.local.on_keyring_changed(cx));
     }
 
     fn sync_snapshot(&mut self, out: &mut Outbox) {
@@ -115,7 +115,7 @@ impl Agent {
     }
 
     fn on_tls_file_written(&mut self, path: &Path, out: &mut Outbox) {
-        with_cx!(self, out, |cx| self.ops.local.tls.on_file_written(path, cx));
+        with_cx!(self, out, |cx| self.parts.local.tls.on_file_written(path, cx));
     }
 
     fn on_seal(&mut self, expelled: Option<Vec<Text>>, out: &mut Outbox) {
@@ -138,7 +138,7 @@ impl Agent {
 
     fn on_check_states(&mut self, states: Vec<CheckState>, out: &mut Outbox) {
         self.send(instances::Input::CheckStates(&states), out);
-        self.ops.discovery.index.on_checks(states, self.clock.unix_seconds);
+        self.parts.discovery.index.on_checks(states, self.clock.unix_seconds);
     }
 
     fn on_store_answered(&mut self, client: KvClient, answer: KvAnswer, out: &mut Outbox) {
@@ -151,7 +151,7 @@ impl Agent {
     }
 
     fn on_store_inspected(&mut self, voters: Option<Box<Voters>>, out: &mut Outbox) {
-        with_cx!(self, out, |cx| self.ops.status.on_store(voters, &mut self.ops.doctor, view!(self), cx));
+        with_cx!(self, out, |cx| self.parts.status.on_store(voters, &mut self.parts.doctor, view!(self), cx));
     }
 
     fn command(&mut self, reply_to: ReplyTo, command: Command, out: &mut Outbox) {
@@ -203,7 +203,7 @@ impl Agent {
                 if let Some(notifier) = &mut self.notifier {
                     notifier.end_reload();
                 }
-                self.ops.reloads.on_applied();
+                self.parts.reloads.on_applied();
             }
             Transition::Signaled => self.send(duties::Input::ExtendLeases, out),
             Transition::Depart(departure) => {
@@ -244,7 +244,7 @@ impl Agent {
         with_cx!(self, out, |cx| {
             self.rpc.pump_monitors(cx);
             self.rpc.close_all(cx);
-            self.ops.handle(part::Input::Exit, &mut self.features, cx);
+            self.parts.broadcast(part::Input::Exit, &mut self.features, self.reloader.sources(), cx);
             self.http.close_all(cx);
             self.consul.close_all(cx);
             StateFiles::on_exit(cx);

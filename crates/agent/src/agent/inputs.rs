@@ -4,9 +4,9 @@ use super::Agent;
 use crate::api::consul::CONSUL_CONN;
 use crate::cx::Cx;
 use crate::cx::faults::Fault;
+use crate::cx::part;
 use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
 use crate::io::{Input, Outbox, SyncTarget};
-use crate::cx::part;
 use crate::monitor::config::Setback;
 use std::net::{IpAddr, SocketAddr};
 use villein_core::io::{self as node_io, StreamEvent, StreamId};
@@ -41,7 +41,7 @@ impl Agent {
             Input::Rendered { id, output } => self.on_rendered(id, output, out),
             Input::ProcessEnv(environment) => self.on_process_env(environment, out),
             Input::ConfigWarnings(lines) => {
-                with_cx!(self, out, |cx| self.ops.doctor.settings.take(lines, cx));
+                with_cx!(self, out, |cx| self.parts.doctor.settings.take(lines, cx));
             }
             Input::Boottime { ahead } => {
                 self.settings.uptime_ahead = Some(ahead);
@@ -77,19 +77,19 @@ impl Agent {
             Input::Mounts(found) => self.send(files::Input::Mounts(*found), out),
             Input::Inspected(files) => self.on_inspected(*files, out),
             Input::TlsLoaded { address, outcome } => {
-                with_cx!(self, out, |cx| self.ops.local.tls.on_loaded(&address, &outcome, cx));
+                with_cx!(self, out, |cx| self.parts.local.tls.on_loaded(&address, &outcome, cx));
             }
-            Input::ListenerCertificate { address, dates } => self.ops.local.tls.on_dates(&address, dates),
+            Input::ListenerCertificate { address, dates } => self.parts.local.tls.on_dates(&address, dates),
             Input::ProbeCertificate { id, validity } => self.on_probe_certificate(id, validity, out),
-            Input::Unwritable(files) => self.ops.local.on_unwritable(files, self.clock.now),
+            Input::Unwritable(files) => self.parts.local.on_unwritable(files, self.clock.now),
         }
     }
 
     fn on_inspected(&mut self, files: InspectedFiles, out: &mut Outbox) {
-        if files.id == records::secret_files::REQUEST_ID {
-            self.ops.local.readable_secrets.on_inspected(files, self.clock.now);
+        if files.id == crate::monitor::secret_files::REQUEST_ID {
+            self.parts.local.readable_secrets.on_inspected(files, self.clock.now);
         } else {
-            with_cx!(self, out, |cx| self.ops.security.on_files(&files, cx));
+            with_cx!(self, out, |cx| self.parts.security.on_files(&files, cx));
         }
     }
 
@@ -112,7 +112,7 @@ impl Agent {
     }
 
     fn on_store_failed(&mut self, why: &str, out: &mut Outbox) {
-        self.ops.stored_changes.on_write_failed();
+        self.parts.stored_changes.on_write_failed();
         self.drive_node(node_io::Input::StoreFailed { why }, out);
     }
 
@@ -124,8 +124,8 @@ impl Agent {
 
     fn on_synced(&mut self, target: SyncTarget, out: &mut Outbox) {
         match target {
-            SyncTarget::Snapshot => with_cx!(self, out, |cx| self.ops.stored_changes.on_synced(cx)),
-            SyncTarget::Events => self.ops.queued_departures.on_synced(),
+            SyncTarget::Snapshot => with_cx!(self, out, |cx| self.parts.stored_changes.on_synced(cx)),
+            SyncTarget::Events => self.parts.queued_departures.on_synced(),
         }
     }
 
@@ -133,18 +133,18 @@ impl Agent {
         self.telemetry.begin_interval(self.clock);
         self.counters.started_at = self.clock.unix_seconds;
 
-        self.ops.history.on_started(self.node.name(), self.clock.now);
+        self.parts.history.changes.on_started(self.node.name(), self.clock.now);
         self.node.log_values(self.telemetry.has_sinks());
         self.send(cluster::Input::ProcessStarted, out);
         self.send_to_store(store::Input::ProcessStarted, out);
         self.send(duties::Input::ProcessStarted, out);
         self.send(exec::Input::ProcessStarted, out);
         self.drive_node(node_io::Input::Tick, out);
-        self.send_to_ops(part::Input::Restore, out);
+        self.broadcast(part::Input::Restore, out);
         // Files are read in order, so the drains are known before their instances.
         self.send(health::Input::ProcessStarted, out);
         self.send(instances::Input::ProcessStarted, out);
-        self.send_to_ops(part::Input::Start, out);
+        self.broadcast(part::Input::Start, out);
         self.send(cluster::Input::NodeStarted, out);
     }
 
@@ -155,7 +155,7 @@ impl Agent {
                 self.drive_node(node_io::Input::Datagram { from, bytes }, out);
                 // Only a packet that the node has understood is a sign of life.
                 if self.node.last_heard() == Some(self.clock.now) {
-                    self.ops.journal.hear(from, self.clock.now);
+                    self.parts.history.journal.hear(from, self.clock.now);
                 }
             }
             Socket::Mdns(via) => {
@@ -201,7 +201,7 @@ impl Agent {
     }
 
     fn on_gossip_stream(&mut self, id: StreamId, event: ConnEvent<'_>, out: &mut Outbox) {
-        self.ops.doctor.on_dialed(id);
+        self.parts.doctor.on_dialed(id);
         let event = match event {
             ConnEvent::Accepted { from } => StreamEvent::Accepted { from },
             ConnEvent::Connected => {
@@ -226,9 +226,9 @@ impl Agent {
         let level = if is_open { Level::Info } else { Level::Warn };
         self.log(level, "agent", &escape::line(line.as_bytes()), out);
         if is_open {
-            self.ops.local.bind_errors.remove(&addr);
+            self.parts.local.bind_errors.remove(&addr);
         } else {
-            self.ops.local.bind_errors.insert(addr, line);
+            self.parts.local.bind_errors.insert(addr, line);
         }
     }
 

@@ -32,7 +32,7 @@ impl Agent {
     }
 
     fn knows_own_instances(&self) -> bool {
-        self.catalog.has_own_list() && self.ops.catalog_file.is_read()
+        self.catalog.has_own_list() && self.parts.catalog_file.is_read()
     }
 
     fn leads_without_quorum(&self) -> bool {

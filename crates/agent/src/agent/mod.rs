@@ -1,10 +1,11 @@
-//! The agent: the only place that knows the node, all features, the operations and the client protocols.
+//! The agent: the only place that knows the node, all features, the parts above them and the client protocols.
 //!
 //! It decides which part learns of what, and in which order. Each input goes to its owner (`inputs`, `routing`, `requests`),
 //! the resulting effects are applied in order until none is left (`effects`), and then each part that is due gets a tick
 //! (`ticks`). `node` and `services` pass on the changes of members and instances.
 
 use self::observer::{Heard, Observer};
+use self::parts::{PartId, Parts};
 use self::sd_notify::Notifier;
 use self::ticks::Shared;
 use crate::api::consul::Consul;
@@ -20,6 +21,7 @@ use crate::cx::file_stamps::FileStamps;
 use crate::cx::ids::Ids;
 use crate::cx::log::Log;
 use crate::cx::member_cache::MemberCache;
+use crate::cx::part;
 use crate::cx::request::RequestId;
 use crate::cx::state_file::StateFiles;
 use crate::cx::telemetry::Telemetry;
@@ -27,7 +29,6 @@ use crate::cx::throttle::Throttle;
 use crate::features::cluster::{self, EnrollmentChange, LifecycleState};
 use crate::features::{self, Features, Seeds};
 use crate::io::{Input, Outbox};
-use crate::ops::{self, Ops};
 use std::collections::{BTreeMap, VecDeque};
 use villein_config::Settings;
 use villein_config::reload::Reloader;
@@ -75,7 +76,7 @@ pub struct Agent {
     effects: VecDeque<Effect>,
 
     features: Features,
-    ops: Ops,
+    parts: Parts,
 
     // Client protocols.
     rpc: Rpc,
@@ -142,14 +143,14 @@ macro_rules! with_cx {
 /// The [`View`](crate::view::View) of an agent.
 macro_rules! view {
     ($agent:ident) => {
-        crate::ops::view_of!($agent.ops, &$agent.features)
+        crate::agent::parts::view_of!($agent.parts, &$agent.features)
     };
 }
 
 /// What the Consul API of an agent serves from.
 macro_rules! sources {
     ($agent:ident) => {
-        &mut crate::api::consul::Sources { view: view!($agent), discovery: &mut $agent.ops.discovery }
+        &mut crate::api::consul::Sources { view: view!($agent), discovery: &mut $agent.parts.discovery }
     };
 }
 
@@ -163,6 +164,7 @@ mod last_step;
 mod node;
 mod notes;
 pub(crate) mod observer;
+mod parts;
 mod refusals;
 mod reload;
 mod requests;
@@ -218,7 +220,7 @@ impl Agent {
             telemetry: Telemetry::new(&settings),
             effects: VecDeque::new(),
             features,
-            ops: Ops::new(&settings, &sources, &ops::Seeds { doctor, why, index }),
+            parts: Parts::new(&settings, &sources, &parts::Seeds { doctor, why, index }),
             rpc: Rpc::default(),
             http: Http::default(),
             consul: Consul::default(),
@@ -354,9 +356,19 @@ impl Agent {
         with_cx!(self, out, |cx| self.features.handle(input, cx));
     }
 
-    /// Gives all operations an input.
-    fn send_to_ops(&mut self, input: crate::cx::part::Input, out: &mut Outbox) {
-        with_cx!(self, out, |cx| self.ops.handle(input, &mut self.features, cx));
+    /// Gives a part an input.
+    fn send_to(&mut self, id: PartId, input: part::Input<'_>, out: &mut Outbox) {
+        with_cx!(self, out, |cx| self.parts.send(id, input, &mut self.features, self.reloader.sources(), cx));
+    }
+
+    /// Gives all parts an input.
+    fn broadcast(&mut self, input: part::Input<'_>, out: &mut Outbox) {
+        with_cx!(self, out, |cx| self.parts.broadcast(
+            input,
+            &mut self.features,
+            self.reloader.sources(),
+            cx
+        ));
     }
 
     fn log(&mut self, level: Level, component: &'static str, text: &str, out: &mut Outbox) {

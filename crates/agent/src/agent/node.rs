@@ -63,16 +63,16 @@ impl Agent {
         let conn = Conn::Gossip(id);
         match op {
             StreamOp::Connect { to } => {
-                self.ops.doctor.on_dial(id, to, self.clock.now);
+                self.parts.doctor.on_dial(id, to, self.clock.now);
                 out.on(conn, ConnOp::Connect { to });
             }
             StreamOp::Write(bytes) => out.write(conn, bytes),
             StreamOp::Close => {
-                self.ops.doctor.on_dialed(id);
+                self.parts.doctor.on_dialed(id);
                 out.on(conn, ConnOp::Close);
             }
             StreamOp::Abort => {
-                self.ops.doctor.on_dialed(id);
+                self.parts.doctor.on_dialed(id);
                 out.on(conn, ConnOp::Abort);
             }
         }
@@ -104,15 +104,15 @@ impl Agent {
             Event::Told { from, body } => return self.on_peer_datagram(*from, body, out),
             Event::KeyringChanged { token, keys } => {
                 self.send(cluster::Input::KeyringChanged { token: *token, keys }, out);
-                return with_cx!(self, out, |cx| self.ops.local.on_keyring_changed(cx));
+                return with_cx!(self, out, |cx| self.parts.local.on_keyring_changed(cx));
             }
             Event::QueryAck { .. }
             | Event::QueryResponse { .. }
             | Event::QueryFailed { .. }
             | Event::QueryDone { .. } => None,
         };
-        with_cx!(self, out, |cx| self.ops.history.on_event(event, cx));
-        with_cx!(self, out, |cx| self.ops.departures.on_event(event, cx));
+        with_cx!(self, out, |cx| self.parts.history.changes.on_event(event, cx));
+        with_cx!(self, out, |cx| self.parts.departures.on_event(event, cx));
         if let Event::Members { kind, members } = event {
             self.send(duties::Input::Members(*kind, members), out);
         }
@@ -135,7 +135,7 @@ impl Agent {
         if let Event::Members { kind, members } = event
             && !self.is_done()
         {
-            self.ops.catch_up.on_reported(*kind, members);
+            self.parts.catch_up.on_reported(*kind, members);
         }
     }
 
@@ -160,13 +160,13 @@ impl Agent {
                 self.send(store::Input::Joined(&member.name), out);
             }
             with_cx!(self, out, |cx| self.rpc.watch_member(kind, &member, cx));
-            self.ops.catch_up.on_changed(member);
+            self.parts.catch_up.on_changed(member);
         }
     }
 
     /// Reports the member events that listeners have missed while no agent was running.
     pub(super) fn report_missed(&mut self, out: &mut Outbox) {
-        for (event, audience) in self.ops.catch_up.missed(&self.node) {
+        for (event, audience) in self.parts.catch_up.missed(&self.node) {
             if audience == Audience::All {
                 self.send(handlers::Input::Event(&event), out);
             }

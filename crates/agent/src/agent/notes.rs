@@ -23,15 +23,15 @@ impl Agent {
             Component::Memberlist => "memberlist",
             Component::Serf => "serf",
         };
-        self.ops.journal.on_note(note, |name| self.node.absence(name), self.clock.now);
-        with_cx!(self, out, |cx| self.ops.doctor.on_note(note, cx));
+        self.parts.history.journal.on_note(note, |name| self.node.absence(name), self.clock.now);
+        with_cx!(self, out, |cx| self.parts.doctor.on_note(note, cx));
         match note {
             Note::SnapshotFailed { why } => {
                 self.faults.record(Fault::WriteFailed(FailedFile::Snapshot, why.clone()), self.clock.now);
             }
             Note::Overslept { late } if *late >= STANDSTILL => {
                 self.faults.record(Fault::Stalled(*late), self.clock.now);
-                self.ops.departures.on_stall(*late);
+                self.parts.departures.on_stall(*late);
             }
             _ => {}
         }
@@ -54,7 +54,7 @@ impl Agent {
             Note::MemberFailed { name, .. } => self.log_failure(name, out),
             Note::MemberForcedLeft { name, .. } => self.send(duties::Input::MemberForcedLeft(name), out),
             Note::MemberRestarted { name } => {
-                self.ops.history.on_restarted(name, self.clock.now);
+                self.parts.history.changes.on_restarted(name, self.clock.now);
                 self.send(duties::Input::MemberRestarted(name), out);
                 self.send(store::Input::Joined(name), out);
             }
@@ -69,7 +69,7 @@ impl Agent {
             let why = match (cx.stale, cx.node.absence(name)) {
                 (Some(stale), _) => format!("the cause is unknown, because {stale}"),
                 (None, Some(absence)) => format!("it {}", absence::describe(absence).1),
-                (None, None) => self.ops.journal.describe(
+                (None, None) => self.parts.history.journal.describe(
                     name,
                     SocketAddr::new(member.addr.ip(), member.port),
                     cx.clock.now,

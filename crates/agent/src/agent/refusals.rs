@@ -7,9 +7,9 @@ use crate::cx::effect::{Effect, SignalStep};
 use crate::cx::state_file::StateFile;
 use crate::features::{cluster, files};
 use crate::io::Outbox;
-use crate::ops::reload::review;
 use crate::monitor::config::Setback;
 use crate::monitor::refused::{Refused, running_files};
+use crate::ops::reload::review;
 use std::path::{Path, PathBuf};
 use villein_config::entry::file::Source;
 use villein_config::lists::{FileSet, Lists, Verdict};
@@ -44,19 +44,19 @@ impl Agent {
         let rules = self.settings.dynamic.files.iter();
         let on_disk = FileSet::new(rules.map(|rule| (rule, review::template_of(rule, &found.templates))));
         let copies = refused.copies(&on_disk, self.reloader.duties());
-        self.ops.local.refused = refused;
-        self.ops.local.refused.find_unfinished(&self.settings.dynamic.files);
+        self.parts.local.refused = refused;
+        self.parts.local.refused.find_unfinished(&self.settings.dynamic.files);
 
         let files = self.reloader.accepted_files().to_vec();
         let held = self.usable(&copies, &files, out);
         self.reloader.start_with(&held, &mut self.settings);
-        with_cx!(self, out, |cx| self.ops.local.refused.keep_only(&held, cx));
+        with_cx!(self, out, |cx| self.parts.local.refused.keep_only(&held, cx));
         self.warn_of(&held, out);
     }
 
     /// The generated files have just started, and would read their templates from the disk.
     pub(super) fn use_held_templates(&mut self, out: &mut Outbox) {
-        if let Some(generation) = self.ops.local.refused.take_generation(&self.settings.dynamic.files) {
+        if let Some(generation) = self.parts.local.refused.take_generation(&self.settings.dynamic.files) {
             self.send(files::Input::Switch(generation), out);
         }
     }
@@ -65,11 +65,11 @@ impl Agent {
     #[inline]
     pub(super) fn follow_withdrawals(&mut self, out: &mut Outbox) {
         let files = self.features.files.report();
-        if self.ops.local.refused.has_withdrawals()
+        if self.parts.local.refused.has_withdrawals()
             && files.is_running()
             && files.withdrawals().next().is_none()
         {
-            with_cx!(self, out, |cx| self.ops.local.refused.forget_withdrawals(cx));
+            with_cx!(self, out, |cx| self.parts.local.refused.forget_withdrawals(cx));
         }
     }
 
@@ -124,10 +124,10 @@ impl Agent {
         with_cx!(self, out, |cx| {
             if verdict.holds_files {
                 let running = running_files(view!(self), cx);
-                self.ops.local.refused.refuse_files(&verdict.files, running, cx);
+                self.parts.local.refused.refuse_files(&verdict.files, running, cx);
             }
             if verdict.holds_duties {
-                self.ops.local.refused.refuse_duties(&verdict.duties, self.reloader.duties().to_vec(), cx);
+                self.parts.local.refused.refuse_duties(&verdict.duties, self.reloader.duties().to_vec(), cx);
             }
         });
     }
@@ -149,7 +149,7 @@ impl Agent {
             (None, Some(_)) => "'duties'",
             (Some(_), Some(_)) => "'files' and 'duties'",
         };
-        let restored = self.ops.local.refused.restored().to_vec();
+        let restored = self.parts.local.refused.restored().to_vec();
         let fate = if restored.is_empty() { "refused" } else { "taken back" };
         let text = format!(
             "the change of {lists} on disk was {fate}, so the previous ones stay in effect. Remedy: {}",
@@ -160,8 +160,8 @@ impl Agent {
         if restored.is_empty() {
             self.on_setback(Setback::Refused);
         } else {
-            self.ops.local.config.on_taken_back(restored, self.clock.now);
-            self.ops.status.forget_overview();
+            self.parts.local.config.on_taken_back(restored, self.clock.now);
+            self.parts.status.forget_overview();
         }
     }
 }

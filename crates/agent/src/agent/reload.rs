@@ -2,14 +2,14 @@
 
 use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Restoration, Transition};
+use crate::cx::part;
 use crate::cx::request::{RequestId, Response};
 use crate::features::cluster::{self, EnrollmentChange};
 use crate::features::files;
 use crate::io::Outbox;
-use crate::ops::reload::{Answer, review};
-use crate::cx::part;
 use crate::monitor::config::Setback;
 use crate::monitor::refused::running_files;
+use crate::ops::reload::{Answer, review};
 use villein_config::generation::Generation;
 use villein_config::lists::Lists;
 use villein_core::note::Level;
@@ -49,7 +49,7 @@ impl Agent {
             && let Ok(plan) =
                 self.reloader.clone().plan(files, &self.settings, &self.node.local_member().tags)
         {
-            let replaces_another = with_cx!(self, out, |cx| self.ops.reloads.on_signal(
+            let replaces_another = with_cx!(self, out, |cx| self.parts.reloads.on_signal(
                 files,
                 plan,
                 &self.reloader,
@@ -70,32 +70,32 @@ impl Agent {
     }
 
     pub(super) fn begin_preview(&mut self, client: RequestId, flags: Reload, out: &mut Outbox) {
-        with_cx!(self, out, |cx| self.ops.reloads.begin(client, flags, &self.reloader, view!(self), cx));
+        with_cx!(self, out, |cx| self.parts.reloads.begin(client, flags, &self.reloader, view!(self), cx));
     }
 
     pub(super) fn resume_preview(&mut self, out: &mut Outbox) {
-        if let Some((client, flags)) = self.ops.reloads.take_waiting() {
+        if let Some((client, flags)) = self.parts.reloads.take_waiting() {
             self.begin_preview(client, flags, out);
         }
     }
 
     pub(super) fn on_preflight(&mut self, result: Result<Preflight, String>, out: &mut Outbox) {
-        with_cx!(self, out, |cx| self.ops.reloads.on_preflight(result, &self.reloader, view!(self), cx));
+        with_cx!(self, out, |cx| self.parts.reloads.on_preflight(result, &self.reloader, view!(self), cx));
     }
 
     pub(super) fn answer_preview(&mut self, answer: Answer<'_>, out: &mut Outbox) {
-        with_cx!(self, out, |cx| self.ops.reloads.on_answer(answer, cx));
+        with_cx!(self, out, |cx| self.parts.reloads.on_answer(answer, cx));
     }
 
     pub(super) fn on_setback(&mut self, setback: Setback) {
-        self.ops.local.config.on_setback(setback, self.clock.now);
-        self.ops.status.forget_overview();
+        self.parts.local.config.on_setback(setback, self.clock.now);
+        self.parts.status.forget_overview();
     }
 
     pub(super) fn on_reviewed(&mut self, review: &Review, out: &mut Outbox) {
         let found = with_cx!(self, out, |cx| review::compare(review, &self.reloader, view!(self), cx));
-        if self.ops.local.config.on_reviewed(found, self.clock.now) {
-            self.ops.status.forget_overview();
+        if self.parts.local.config.on_reviewed(found, self.clock.now) {
+            self.parts.status.forget_overview();
         }
     }
 
@@ -107,7 +107,7 @@ impl Agent {
         self.reload(Ok(&preflight.files), &Lists::default(), out);
         self.send(files::Input::Switch(generation), out);
         if !preflight.log_lines.is_empty() {
-            with_cx!(self, out, |cx| self.ops.doctor.settings.take(preflight.log_lines, cx));
+            with_cx!(self, out, |cx| self.parts.doctor.settings.take(preflight.log_lines, cx));
         }
     }
 
@@ -119,14 +119,14 @@ impl Agent {
 
         with_cx!(self, out, |cx| {
             let failed = running_files(view!(self), cx);
-            self.ops.local.refused.take_back_files(&failed, &generation, paths.clone(), cx);
+            self.parts.local.refused.take_back_files(&failed, &generation, paths.clone(), cx);
         });
 
         self.settings.dynamic.files = generation.rules();
         self.send(files::Input::Switch(generation), out);
 
-        self.ops.local.config.on_taken_back(paths, self.clock.now);
-        self.ops.status.forget_overview();
+        self.parts.local.config.on_taken_back(paths, self.clock.now);
+        self.parts.status.forget_overview();
     }
 
     /// Applies configuration files that were read again, with the `held` lists in place of theirs.
@@ -134,7 +134,7 @@ impl Agent {
         let tags = self.node.local_member().tags;
         let plan = result.map_err(str::to_owned);
         let plan = plan.and_then(|files| self.reloader.plan_with(held, files, &self.settings, &tags));
-        self.ops.doctor.settings.on_reload(plan.is_ok());
+        self.parts.doctor.settings.on_reload(plan.is_ok());
         let plan = match plan {
             Ok(plan) => plan,
             Err(message) => {
@@ -149,7 +149,7 @@ impl Agent {
                 });
             }
         };
-        self.ops.local.config.on_applied(plan.unapplied);
+        self.parts.local.config.on_applied(plan.unapplied);
         self.log.set_level(plan.dynamic.log_level);
         let before = std::mem::replace(&mut self.settings.dynamic, plan.dynamic);
         with_cx!(self, out, |cx| {
@@ -158,12 +158,12 @@ impl Agent {
             self.http.on_reload(cx);
             self.consul.on_reload(sources!(self), cx);
 
-            self.ops.local.refused.keep_only(held, cx);
+            self.parts.local.refused.keep_only(held, cx);
             for notice in &plan.notices {
                 cx.announce(notice);
             }
             self.features.reload(cx);
-            self.ops.handle(part::Input::Reload, &mut self.features, cx);
+            self.parts.broadcast(part::Input::Reload, &mut self.features, self.reloader.sources(), cx);
             if let Some(tags) = plan.configured_tags {
                 self.features.handle(cluster::Input::ConfiguredTags(tags), cx);
             }
@@ -172,7 +172,7 @@ impl Agent {
                 Ok(None) => cx.emit(Effect::Transition(Transition::Reloaded)),
                 Err(why) => {
                     cx.announce(&format!("Failed to update tags: {why}"));
-                    self.ops.reloads.on_tags_failed(&why);
+                    self.parts.reloads.on_tags_failed(&why);
                     cx.emit(Effect::Transition(Transition::Reloaded));
                 }
             }

@@ -58,9 +58,9 @@ impl Agent {
             Body::Retire => self.on_host_shutdown(id, out),
             Body::Heed(body) => {
                 let body = AwaitDrain { unasked: false, quorum: false, ..body.into() };
-                self.ops.drain.begin(id, &body, false, self.clock.now);
+                self.parts.drain.begin(id, &body, false, self.clock.now);
             }
-            Body::AwaitDrain(body) => self.ops.drain.begin(id, &body, true, self.clock.now),
+            Body::AwaitDrain(body) => self.parts.drain.begin(id, &body, true, self.clock.now),
             Body::Exec(_) | Body::ExecSigned(_) | Body::ExecProof(_) => self.on_exec(id, body, out),
             Body::Lock(body) => self.request_lease(id, body, out),
             Body::GuardReport(body) => self.send(duties::Input::GuardStatus(id, body), out),
@@ -68,21 +68,23 @@ impl Agent {
             Body::Ended(body) => self.send(duties::Input::ConfirmEnded(id, &body.name), out),
             Body::MoveDuty(body) => self.send(duties::Input::Move(id, body), out),
             Body::DismissMoves(body) => self.send(duties::Input::DismissMoves(id, &body.name), out),
-            Body::NotifyTest => with_cx!(self, out, |cx| self.ops.alerts.send_test(id, cx)),
+            Body::NotifyTest => with_cx!(self, out, |cx| self.parts.alerts.send_test(id, cx)),
             Body::Voters => self.send_to_store(store::Input::List(id), out),
             Body::ChangeVoters(body) => self.send_to_store(store::Input::Change(id, body), out),
             Body::Margin(body) => self.send_to_store(store::Input::Margin(id, body), out),
             Body::Duties => self.send(duties::Input::List(id), out),
             Body::Stop(body) => self.stop_request(RequestId { seq: body.stop, ..id }, out),
             Body::Status(body) => with_cx!(self, out, |cx| {
-                self.ops.status.on_status(id, &body, &mut self.ops.why, view!(self), cx);
+                self.parts.status.on_status(id, &body, &mut self.parts.why, view!(self), cx);
             }),
             Body::Doctor(body) => with_cx!(self, out, |cx| {
                 let request = Examination { client: id, names: body.nodes, may_change };
-                self.ops.status.on_doctor(request, &mut self.ops.doctor, view!(self), cx);
+                self.parts.status.on_doctor(request, &mut self.parts.doctor, view!(self), cx);
             }),
             Body::Audit(body) => self.audit(id, body.nodes, out),
-            Body::Why(body) => with_cx!(self, out, |cx| self.ops.why.begin(id, &body.node, view!(self), cx)),
+            Body::Why(body) => {
+                with_cx!(self, out, |cx| self.parts.why.begin(id, &body.node, view!(self), cx))
+            }
             Body::Resolve(body) => {
                 with_cx!(self, out, |cx| self.rpc.resolve(id, body.services, view!(self), cx));
             }
@@ -115,12 +117,12 @@ impl Agent {
             return self.respond(id, Response::Done(Err(why.to_string())), out);
         }
 
-        with_cx!(self, out, |cx| self.ops.stored_changes.on_change(cx));
+        with_cx!(self, out, |cx| self.parts.stored_changes.on_change(cx));
         if matches!(id.conn, Conn::Rpc(_)) {
             // Such a client goes on to the drain barrier, which waits for the disk as long as the client wants.
             self.respond(id, Response::Done(Ok(())), out);
         } else {
-            with_cx!(self, out, |cx| self.ops.stored_changes.respond_when_stored(id, requested_at, cx));
+            with_cx!(self, out, |cx| self.parts.stored_changes.respond_when_stored(id, requested_at, cx));
         }
     }
 
@@ -137,14 +139,14 @@ impl Agent {
             return self.respond(id, Response::Node(RequestKind::Plain, reply.clone()), out);
         }
         with_cx!(self, out, |cx| {
-            self.ops.stored_changes.on_change(cx);
-            self.ops.stored_changes.respond_when_stored(id, requested_at, cx);
+            self.parts.stored_changes.on_change(cx);
+            self.parts.stored_changes.respond_when_stored(id, requested_at, cx);
         });
     }
 
     fn audit(&mut self, id: RequestId, names: Vec<Text>, out: &mut Outbox) {
         with_cx!(self, out, |cx| {
-            self.ops.security.on_request(id, names, self.reloader.sources(), view!(self), cx);
+            self.parts.security.on_request(id, names, self.reloader.sources(), view!(self), cx);
         });
     }
 
@@ -173,7 +175,7 @@ impl Agent {
     fn respond_with_stats(&mut self, id: RequestId, may_change: bool, out: &mut Outbox) {
         let mut stats = with_cx!(self, out, |cx| stats::of_agent(may_change, view!(self), cx));
         if self.settings.answers_consul {
-            stats.insert("consul".into(), self.consul.stats(&self.ops.discovery, self.clock.now));
+            stats.insert("consul".into(), self.consul.stats(&self.parts.discovery, self.clock.now));
         }
         self.respond(id, Response::Body(villein_rpc::Reply::Stats(stats)), out);
     }
@@ -183,21 +185,21 @@ impl Agent {
             Conn::Rpc(conn) => self.rpc.respond(conn, id.seq, response, cx),
             Conn::Http(conn) if conn & CONSUL_CONN != 0 =>
                 self.consul.respond(conn, response, sources!(self), cx),
-            Conn::Http(conn) => self.http.respond(conn, response, &self.ops.status, view!(self), cx),
+            Conn::Http(conn) => self.http.respond(conn, response, &self.parts.status, view!(self), cx),
             Conn::Gossip(_) | Conn::Dns(_) => unreachable!("only RPC and HTTP clients make requests"),
         });
     }
 
     pub(super) fn on_revoked(&mut self, conn: Conn, out: &mut Outbox) {
-        with_cx!(self, out, |cx| self.ops.reloads.on_revoked(conn, cx));
-        self.ops.drain.on_disconnected(conn);
+        with_cx!(self, out, |cx| self.parts.reloads.on_revoked(conn, cx));
+        self.parts.drain.on_disconnected(conn);
         self.send(exec::Input::Disconnected(conn), out);
         self.send(store::Input::Disconnected(conn), out);
     }
 
     pub(super) fn on_disconnected(&mut self, conn: Conn, out: &mut Outbox) {
-        self.ops.reloads.on_disconnected(conn);
-        self.ops.drain.on_disconnected(conn);
+        self.parts.reloads.on_disconnected(conn);
+        self.parts.drain.on_disconnected(conn);
         self.send(exec::Input::Disconnected(conn), out);
         self.send(duties::Input::Disconnected(conn), out);
         self.send(store::Input::Disconnected(conn), out);

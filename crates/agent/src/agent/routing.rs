@@ -3,9 +3,11 @@
 use super::Agent;
 use super::catalog::CATALOG_MARK;
 use super::last_step::LastStep;
+use super::parts::PartId;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::cx::fanout::FanOut;
 use crate::cx::ids::{CallOwner, ChildOwner, FanOutOwner, FileOwner};
+use crate::cx::part;
 use crate::cx::request::Response;
 use crate::cx::state_file::StateFile;
 use crate::features::duties::LEASE_MARK;
@@ -14,8 +16,6 @@ use crate::features::{cluster, duties, exec, files, handlers, health, instances,
 use crate::io::Outbox;
 use crate::io::render::{RenderId, RenderOutput};
 use crate::ops::reload::Answer;
-use crate::ops::status::StatusCollector;
-use crate::ops::why::Why;
 use std::net::SocketAddr;
 use villein_core::catalog;
 use villein_core::command::{CommandError, Reply};
@@ -36,6 +36,7 @@ impl Agent {
         out: &mut Outbox,
     ) {
         let Some(owner) = self.ids.children.remove(&id) else { return };
+        let input = part::Input::Child(id, &status, output.last);
         match owner {
             ChildOwner::Handlers => self.send(handlers::Input::Child(id, &status, output), out),
             ChildOwner::Files => self.send(files::Input::Child(id, &status, output.last), out),
@@ -43,23 +44,17 @@ impl Agent {
             ChildOwner::Exec => self.send(exec::Input::Child { id, status, output, errors }, out),
             ChildOwner::Guards => self.send(duties::Input::GuardExited(id, &status, errors), out),
             ChildOwner::Lifecycle => self.send(cluster::Input::Child(id, output), out),
-            ChildOwner::Reload => self.answer_preview(Answer::Child(id, &status, output.last), out),
-            ChildOwner::Alerts => {
-                with_cx!(self, out, |cx| self.ops.alerts.on_child(id, &status, output.last, cx));
-            }
-            ChildOwner::Sites => {
-                with_cx!(self, out, |cx| self.ops.sites.on_child(id, &status, output.last, cx));
-            }
-            ChildOwner::Backends => {
-                with_cx!(self, out, |cx| self.ops.backends.on_child(id, &status, output.last, cx));
-            }
+            ChildOwner::Reload => self.send_to(PartId::Reloads, input, out),
+            ChildOwner::Alerts => self.send_to(PartId::Alerts, input, out),
+            ChildOwner::Sites => self.send_to(PartId::Sites, input, out),
+            ChildOwner::Backends => self.send_to(PartId::Backends, input, out),
         }
     }
 
     pub(super) fn on_probe_certificate(&mut self, id: ChildId, validity: Validity, out: &mut Outbox) {
         match self.ids.children.get(&id) {
             Some(ChildOwner::Health) => self.send(health::Input::Certificate(id, validity), out),
-            Some(ChildOwner::Sites) => self.ops.sites.on_certificate(id, validity),
+            Some(ChildOwner::Sites) => self.parts.sites.on_certificate(id, validity),
             _ => {}
         }
     }
@@ -71,6 +66,7 @@ impl Agent {
         out: &mut Outbox,
     ) {
         let Some(owner) = FileOwner::of(id) else { return };
+        let input = part::Input::File(id, &result);
         match owner {
             FileOwner::Files => self.send(files::Input::File(id, result), out),
             FileOwner::Voter => self.send(duties::Input::VoterFile(id, &result), out),
@@ -83,34 +79,18 @@ impl Agent {
             FileOwner::Cluster => self.send(cluster::Input::File(id, &result), out),
             FileOwner::Instances => self.send(instances::Input::File(id, result), out),
             FileOwner::Catalog => {
-                let lists = with_cx!(self, out, |cx| self.ops.catalog_file.on_file(
-                    id,
-                    &result,
-                    &mut self.ops.service_events,
-                    cx
-                ));
-                for (owner, version, list) in lists {
+                self.send_to(PartId::CatalogFile, input, out);
+                for (owner, version, list) in self.parts.catalog_file.take_restored() {
                     self.restore_list(owner, version, list, out);
                 }
             }
-            FileOwner::Readers => with_cx!(self, out, |cx| self.ops.discovery.on_file(id, &result, cx)),
-            FileOwner::CatchUp => with_cx!(self, out, |cx| self.ops.catch_up.on_file(
-                id,
-                &result,
-                &mut self.ops.service_events,
-                cx
-            )),
-            FileOwner::Alerts => with_cx!(self, out, |cx| self.ops.alerts.on_file(id, &result, cx)),
-            FileOwner::KeyAge => with_cx!(self, out, |cx| self.ops.doctor.key_age.on_file(id, &result, cx)),
-            FileOwner::Departures => with_cx!(self, out, |cx| self.ops.departures.on_file(id, &result, cx)),
-            FileOwner::History => with_cx!(self, out, |cx| {
-                self.ops.history_file.on_file(id, &result, &mut self.ops.history, &mut self.ops.journal, cx);
-            }),
-            FileOwner::Reload => {
-                let result =
-                    result.map(|contents| contents.map(|contents| contents.0)).map_err(str::to_owned);
-                self.answer_preview(Answer::File(id, result), out);
-            }
+            FileOwner::Readers => self.send_to(PartId::Discovery, input, out),
+            FileOwner::CatchUp => self.send_to(PartId::CatchUp, input, out),
+            FileOwner::Alerts => self.send_to(PartId::Alerts, input, out),
+            FileOwner::KeyAge => self.send_to(PartId::Doctor, input, out),
+            FileOwner::Departures => self.send_to(PartId::Departures, input, out),
+            FileOwner::History => self.send_to(PartId::StoredHistory, input, out),
+            FileOwner::Reload => self.send_to(PartId::Reloads, input, out),
             FileOwner::Refused => with_cx!(self, out, |cx| _ = StateFile::Refused.on_file(id, &result, cx)),
             FileOwner::Http => with_cx!(self, out, |cx| self.http.on_file(id, &result, cx)),
         }
@@ -130,28 +110,21 @@ impl Agent {
             CallNews::Heard { body, .. } => Some(*self.ids.calls.entry(call).or_insert_with(|| callee(body))),
         };
         let Some(owner) = owner else { return };
-        if owner == CallOwner::Store {
-            return self.send_to_store(store::Input::Call(call, news), out);
+        let input = part::Input::Call(call, news);
+        match owner {
+            CallOwner::Store => self.send_to_store(store::Input::Call(call, news), out),
+            CallOwner::Expulsion => self.send(cluster::Input::Call(call, news, self.abstains()), out),
+            CallOwner::Catalog => self.on_catalog_call(call, news, out),
+            CallOwner::Duties => self.send(duties::Input::Call(call, news), out),
+            CallOwner::Exec => self.send(exec::Input::Call(call, news), out),
+            CallOwner::FanOut => with_cx!(self, out, |cx| self.fan_outs.on_call(call, news, cx)),
+            CallOwner::Doctor => self.send_to(PartId::Doctor, input, out),
+            CallOwner::Drain => self.send_to(PartId::DrainBarrier, input, out),
+            CallOwner::Status => self.send_to(PartId::StatusCollector, input, out),
+            CallOwner::Alerts => self.send_to(PartId::Alerts, input, out),
+            CallOwner::Security => self.send_to(PartId::Security, input, out),
+            CallOwner::Why => self.send_to(PartId::Why, input, out),
         }
-        if owner == CallOwner::Expulsion {
-            return self.send(cluster::Input::Call(call, news, self.abstains()), out);
-        }
-        if owner == CallOwner::Catalog {
-            return self.on_catalog_call(call, news, out);
-        }
-        with_cx!(self, out, |cx| match owner {
-            CallOwner::Catalog | CallOwner::Store | CallOwner::Expulsion => {}
-            CallOwner::Duties => self.features.handle(duties::Input::Call(call, news), cx),
-            CallOwner::Exec => self.features.handle(exec::Input::Call(call, news), cx),
-            CallOwner::FanOut => self.fan_outs.on_call(call, news, cx),
-            CallOwner::Doctor => self.ops.doctor.on_call(call, news, cx),
-            CallOwner::Drain => self.ops.drain.on_call(call, news, cx),
-            CallOwner::Status => StatusCollector::on_call(call, news, view!(self), cx),
-            CallOwner::Alerts => self.ops.alerts.on_call(call, news, cx),
-            CallOwner::Security =>
-                self.ops.security.on_call(call, news, self.reloader.sources(), view!(self), cx),
-            CallOwner::Why => Why::on_call(call, news, view!(self), cx),
-        });
     }
 
     /// Handles a datagram that another agent has sent to this one, outside of gossip.
@@ -165,27 +138,24 @@ impl Agent {
         if let Some(message) = body.strip_prefix(&CATALOG_MARK) {
             return self.drive_catalog(catalog::Input::Datagram(from, message), out);
         }
-        with_cx!(self, out, |cx| self.ops.doctor.on_datagram(from, body, cx));
+        with_cx!(self, out, |cx| self.parts.doctor.on_datagram(from, body, cx));
     }
 
     pub(super) fn on_fan_out_ended(&mut self, fan_out: &FanOut, out: &mut Outbox) {
         let FanOut { owner, number, answers, .. } = fan_out;
-        if *owner == FanOutOwner::Catalog {
-            return self.on_catalog_answers(*number, answers, out);
+        let input = part::Input::Answers(*number, answers);
+        match owner {
+            FanOutOwner::Catalog => self.on_catalog_answers(*number, answers, out),
+            FanOutOwner::Duties => self.send(duties::Input::Answers(*number, answers), out),
+            FanOutOwner::Leaders => self.send(duties::Input::TermsExchanged(answers), out),
+            FanOutOwner::Expulsion => self.send(cluster::Input::Answers(*number, answers), out),
+            FanOutOwner::Status => self.send_to(PartId::StatusCollector, input, out),
+            FanOutOwner::Alerts => self.send_to(PartId::Alerts, input, out),
+            FanOutOwner::Security => self.send_to(PartId::Security, input, out),
+            FanOutOwner::Reload => self.send_to(PartId::Reloads, input, out),
+            FanOutOwner::Departures => self.send_to(PartId::Departures, input, out),
+            FanOutOwner::Why => self.send_to(PartId::Why, input, out),
         }
-        with_cx!(self, out, |cx| match owner {
-            FanOutOwner::Catalog => {}
-            FanOutOwner::Duties => self.features.handle(duties::Input::Answers(*number, answers), cx),
-            FanOutOwner::Leaders => self.features.handle(duties::Input::TermsExchanged(answers), cx),
-            FanOutOwner::Expulsion => self.features.handle(cluster::Input::Answers(*number, answers), cx),
-            FanOutOwner::Status =>
-                self.ops.status.on_answers(*number, answers, &mut self.ops.doctor, view!(self), cx),
-            FanOutOwner::Alerts => self.ops.alerts.on_answers(*number, answers, cx),
-            FanOutOwner::Security => self.ops.security.on_answers(*number, answers, cx),
-            FanOutOwner::Reload => self.ops.reloads.on_answer(Answer::Voters(*number, answers), cx),
-            FanOutOwner::Departures => self.ops.departures.on_answers(answers, cx),
-            FanOutOwner::Why => self.ops.why.on_answers(*number, answers, view!(self), cx),
-        });
     }
 
     pub(super) fn on_reply(&mut self, reply_to: ReplyTo, reply: &Reply, out: &mut Outbox) {
@@ -203,7 +173,7 @@ impl Agent {
                     cx.announce(&format!("Failed to update tags: {why}"));
                     // After a slow broadcast the tags are in effect all the same.
                     if *why != CommandError::UpdateTimedOut {
-                        self.ops.reloads.on_tags_failed(&why.to_string());
+                        self.parts.reloads.on_tags_failed(&why.to_string());
                     }
                 }
                 cx.emit(Effect::Transition(Transition::Reloaded));
@@ -217,12 +187,12 @@ impl Agent {
             ReplyTo::Exec(client) => self.send(exec::Input::Calling(client, reply), out),
             ReplyTo::Store(to) => self.send(store::Input::Calling(to, reply), out),
             ReplyTo::Farewell(want) => self.send(duties::Input::Sealed(want, reply), out),
-            ReplyTo::Doctor(purpose) => self.ops.doctor.on_calling(purpose, reply),
+            ReplyTo::Doctor(purpose) => self.parts.doctor.on_calling(purpose, reply),
             ReplyTo::FanOut(number, name) => {
                 with_cx!(self, out, |cx| self.fan_outs.on_calling(number, name, reply, cx));
             }
             ReplyTo::Drain { service, member } => {
-                with_cx!(self, out, |cx| self.ops.drain.on_calling(&service, &member, reply, cx));
+                with_cx!(self, out, |cx| self.parts.drain.on_calling(&service, &member, reply, cx));
             }
         }
     }

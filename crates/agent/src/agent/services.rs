@@ -32,7 +32,7 @@ impl Agent {
     /// Updates the scrape targets after a host was expelled, or has come back.
     pub(super) fn follow_barred(&mut self, out: &mut Outbox) {
         self.send(files::Input::BarredChanged, out);
-        self.ops.discovery.index.on_barred_changed(self.clock.unix_seconds);
+        self.parts.discovery.index.on_barred_changed(self.clock.unix_seconds);
     }
 
     /// Follows an input of the catalog.
@@ -42,7 +42,7 @@ impl Agent {
         if restamped.iter().any(|host| duties.is_standby_source(host)) {
             self.send(duties::Input::ListRestamped, out);
         }
-        self.ops.catalog_file.on_restamped(restamped);
+        self.parts.catalog_file.on_restamped(restamped);
 
         for name in self.catalog.take_changed() {
             self.announced_prefixes.on_list_changed(&name, self.catalog.lists());
@@ -77,7 +77,7 @@ impl Agent {
         if change.is_bad_news() {
             self.send(files::Input::BadNews, out);
         }
-        self.ops.on_change(&change, **name == *self.node.name(), self.clock);
+        self.parts.on_change(&change, **name == *self.node.name(), self.clock);
     }
 
     /// The new state of a host. One that has a list returns to service only when it has confirmed that list.
@@ -88,7 +88,7 @@ impl Agent {
         let returning = known.filter(|known| is_in_service && is_out(known.health) && known.list().is_some());
         let was_out = known.map(|known| &known.member).or(before).map(health).is_some_and(is_out);
         // After a start, the old list may still be on its way from the disk or from another member.
-        let is_loading = self.catalog.is_syncing() || !self.ops.catalog_file.is_read();
+        let is_loading = self.catalog.is_syncing() || !self.parts.catalog_file.is_read();
         if is_in_service && was_out && (returning.is_some() || is_loading) {
             self.catalog.reconfirm(self.clock.now, &member.name);
         }
@@ -102,11 +102,11 @@ impl Agent {
 
     /// Tells handlers when their events file no longer has to keep instances.
     pub(super) fn settle_services(&mut self, out: &mut Outbox) {
-        if self.features.handlers.report().has_inherited_services() && self.ops.has_reported_services() {
+        if self.features.handlers.report().has_inherited_services() && self.parts.has_reported_services() {
             self.send(handlers::Input::ServicesReported, out);
         }
         if self.features.handlers.report().has_unsaved_services()
-            && with_cx!(self, out, |cx| self.ops.has_saved_services(cx))
+            && with_cx!(self, out, |cx| self.parts.has_saved_services(cx))
         {
             self.send(handlers::Input::ServicesSaved, out);
         }
@@ -114,15 +114,15 @@ impl Agent {
 
     /// Sends listeners the next `service-change` events.
     pub(super) fn report_services(&mut self, out: &mut Outbox) {
-        if !self.ops.has_service_events() {
+        if !self.parts.has_service_events() {
             return;
         }
-        let updates = with_cx!(self, out, |cx| self.ops.service_events.take_updates(cx));
-        let is_late = self.ops.is_catching_up(self.clock.now);
+        let updates = with_cx!(self, out, |cx| self.parts.service_events.take_updates(cx));
+        let is_late = self.parts.is_catching_up(self.clock.now);
         let (mut events, mut for_handlers) = (Vec::new(), Vec::new());
-        for (event, audience) in updates.iter().flat_map(|update| self.ops.service_events.report(update)) {
+        for (event, audience) in updates.iter().flat_map(|update| self.parts.service_events.report(update)) {
             if event.health == Health::Gone {
-                self.ops.departures.on_gone(event.service().0, &event.host().name, is_late, self.clock.now);
+                self.parts.departures.on_gone(event.service().0, &event.host().name, is_late, self.clock.now);
             }
             events.push(event);
             for_handlers.extend((audience == Audience::All).then_some(event));
@@ -131,7 +131,7 @@ impl Agent {
             self.send(handlers::Input::Services(&for_handlers), out);
         }
         if for_handlers.iter().any(|event| event.health == Health::Gone) {
-            with_cx!(self, out, |cx| self.ops.queued_departures.on_reported(cx));
+            with_cx!(self, out, |cx| self.parts.queued_departures.on_reported(cx));
         }
         if !events.is_empty() {
             with_cx!(self, out, |cx| {

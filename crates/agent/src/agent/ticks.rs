@@ -4,11 +4,11 @@
 
 use super::Agent;
 use super::isolation::Isolation;
+use crate::cx::part;
 use crate::cx::state_file::StateFiles;
 use crate::features::cluster::LifecycleState;
 use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
 use crate::io::Outbox;
-use crate::cx::part;
 use villein_core::time::{Instant, earliest};
 use villein_model::contact::{Contact, StaleReason};
 
@@ -38,10 +38,10 @@ impl Agent {
                 || self.has_started && self.shared.knows_instances != self.knows_instances())
             .then_some(self.clock.now),
             (self.has_started && self.node.has_unmerged_events()).then_some(self.clock.now),
-            self.ops.deadline(),
+            self.parts.deadline(),
             self.fan_outs.deadline(),
             self.http.deadline(),
-            self.consul.deadline(&self.ops.discovery),
+            self.consul.deadline(&self.parts.discovery),
             self.rpc.deadline(),
             self.state_files.deadline(),
         ])
@@ -50,7 +50,7 @@ impl Agent {
     /// Features get a tick when they need one, and all other parts after every input.
     pub(super) fn tick_parts(&mut self, out: &mut Outbox) {
         let now = self.clock.now;
-        with_cx!(self, out, |cx| self.ops.before_ticks(&self.features, cx));
+        with_cx!(self, out, |cx| self.parts.doctor.on_tick(view!(self), cx));
         if self.features.health.report().has_clock_stepped(self.clock) {
             self.features.wake(Feature::Health);
         }
@@ -74,7 +74,7 @@ impl Agent {
         with_cx!(self, out, |cx| {
             self.fan_outs.advance(cx);
             self.consul.on_tick(self.is_tick, sources!(self), cx);
-            self.ops.handle(part::Input::Tick, &mut self.features, cx);
+            self.parts.broadcast(part::Input::Tick, &mut self.features, self.reloader.sources(), cx);
             self.http.on_tick(cx);
             self.http.continue_lists(self.is_tick, view!(self), cx);
             self.rpc.on_tick(cx);
@@ -99,7 +99,7 @@ impl Agent {
             is_partitioned: cluster.partitioned_since.is_some(),
             isolation: self.isolation(),
             stale_services: with_cx!(self, out, |cx| cx.stale_services()),
-            is_awaited: self.ops.drain.awaits_service(),
+            is_awaited: self.parts.drain.awaits_service(),
             is_in_service: self.features.health.report().is_in_service(),
             is_serving: !self.settings.dynamic.files.is_empty() && self.is_serving(),
         };
@@ -127,7 +127,7 @@ impl Agent {
             self.propagate_isolation(now.isolation, out);
         }
         if now.stale_services.is_none() {
-            self.ops.service_events.on_ready(&self.services);
+            self.parts.service_events.on_ready(&self.services);
         }
         if now.is_serving != before.is_serving {
             self.send(files::Input::Serving(now.is_serving), out);
@@ -146,7 +146,7 @@ impl Agent {
         let duties = self.features.duties.report();
         let mut checked =
             self.settings.dynamic.duties.iter().filter(|duty| !duty.group.is_empty() && duty.check.is_some());
-        checked.any(|duty| duties.passes_check(&duty.name)) || self.ops.sites.answer_here()
+        checked.any(|duty| duties.passes_check(&duty.name)) || self.parts.sites.answer_here()
     }
 
     /// Lets a shutdown continue once the duties of this host have stopped, it has handed its vote on, and it knows whether

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cx::part::Input;
 use super::sites::serving_member;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
+use crate::cx::part::{Input, Part};
 use crate::features::files::{Backend, Report};
 use crate::features::health::Trial;
 use villein_config::entry::check::{CheckRule, CheckTarget, Method, Url};
@@ -65,30 +65,9 @@ struct Attempt {
 }
 
 impl Backends {
-    #[inline]
-    pub(crate) fn handle(&mut self, input: Input, files: Report<'_>, cx: &mut Cx<'_>) {
-        let is_outdated = self.version != files.backends_version();
-        let is_due = self.due.is_some_and(|due| due <= cx.clock.now);
-        if input != Input::Tick || !is_outdated && !is_due {
-            return;
-        }
-
-        if is_outdated {
-            self.follow(files, cx.clock.now);
-        }
-        self.collect(false, cx, Trial::on_tick);
-        self.start_next(cx);
-        self.schedule();
-    }
-
-    pub(crate) fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
+    fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
         self.collect(mysql::is_ban(output), cx, |trial, cx| trial.on_child(id, status, output, cx));
         self.schedule();
-    }
-
-    #[inline]
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.due
     }
 
     /// The backends that should answer, and have failed all retries.
@@ -201,6 +180,35 @@ impl Backends {
         let has_room = self.running.len() < BACKEND_PROBES;
         let timeouts = self.running.iter().filter_map(|attempt| attempt.trial.deadline());
         self.due = timeouts.chain(next.filter(|_| has_room)).min();
+    }
+}
+
+impl Part for Backends {
+    type Peers<'a> = Report<'a>;
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, files: Self::Peers<'_>, cx: &mut Cx<'_>) {
+        if let Input::Child(id, status, output) = input {
+            return self.on_child(id, status, output, cx);
+        }
+
+        let is_outdated = self.version != files.backends_version();
+        let is_due = self.due.is_some_and(|due| due <= cx.clock.now);
+        if !matches!(input, Input::Tick) || !is_outdated && !is_due {
+            return;
+        }
+
+        if is_outdated {
+            self.follow(files, cx.clock.now);
+        }
+        self.collect(false, cx, Trial::on_tick);
+        self.start_next(cx);
+        self.schedule();
+    }
+
+    #[inline]
+    fn deadline(&self) -> Option<Instant> {
+        self.due
     }
 }
 

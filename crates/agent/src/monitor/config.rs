@@ -3,8 +3,8 @@
 //! It knows the outcome of the last reload, and has the driver read the files now and then. `ops/reload/review.rs` compares them.
 //! Invariant: a review changes only warnings, and runs no command.
 
-use crate::cx::part::Input;
 use crate::cx::Cx;
+use crate::cx::part::Input;
 use std::path::{Path, PathBuf};
 use villein_config::Sources;
 use villein_config::entry::file::Source;
@@ -81,7 +81,7 @@ impl ConfigState {
     }
 
     #[inline]
-    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
+    pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         match (input, self.schedule) {
             (Input::Start, Schedule::Never) => self.schedule_review(cx.clock.now),
             (Input::Tick, Schedule::At(due)) if due <= cx.clock.now => self.begin_review(cx),

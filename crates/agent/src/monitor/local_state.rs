@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::cx::part::Input;
 use super::config::ConfigState;
 use super::refused::Refused;
 use super::secret_files::ReadableSecrets;
 use super::tls::TlsListeners;
 use crate::cx::Cx;
+use crate::cx::part::{Input, Part};
 use villein_config::Sources;
 use villein_core::note::Level;
 use villein_core::time::{Instant, earliest};
@@ -45,18 +45,6 @@ impl LocalState {
         }
     }
 
-    #[inline]
-    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
-        self.tls.handle(input, cx);
-        self.config.handle(input, cx);
-        self.readable_secrets.handle(input, cx);
-        match input {
-            Input::Start | Input::Reload => self.check_writable(cx),
-            Input::Tick if self.next_test.is_some_and(|at| at <= cx.clock.now) => self.check_writable(cx),
-            _ => {}
-        }
-    }
-
     /// Asks the driver whether the generated files can be written.
     fn check_writable(&mut self, cx: &mut Cx<'_>) {
         let files = cx.settings.dynamic.files.iter();
@@ -81,21 +69,37 @@ impl LocalState {
         self.next_test = (!self.unwritable.is_empty()).then(|| now + WRITABLE_RETRY);
     }
 
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        earliest([
-            self.next_test,
-            self.tls.deadline(),
-            self.config.deadline(),
-            self.readable_secrets.deadline(),
-        ])
-    }
-
     /// Warns when the configured key goes out of use.
     pub(crate) fn on_keyring_changed(&mut self, cx: &mut Cx<'_>) {
         let is_old = has_old_key(cx);
         if !std::mem::replace(&mut self.has_logged_old_key, is_old) && is_old {
             cx.log(Level::Warn, "agent", &format!("{OLD_KEY}. Remedy: {}", remedy::old_key()));
         }
+    }
+}
+
+impl Part for LocalState {
+    type Peers<'a> = ();
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
+        self.tls.handle(input, cx);
+        self.config.handle(input, cx);
+        self.readable_secrets.handle(input, cx);
+        match input {
+            Input::Start | Input::Reload => self.check_writable(cx),
+            Input::Tick if self.next_test.is_some_and(|at| at <= cx.clock.now) => self.check_writable(cx),
+            _ => {}
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        earliest([
+            self.next_test,
+            self.tls.deadline(),
+            self.config.deadline(),
+            self.readable_secrets.deadline(),
+        ])
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! Invariant: the agent only looks. It changes no permissions, and runs whatever it finds.
 
-use crate::cx::part::Input;
 use crate::cx::Cx;
+use crate::cx::part::Input;
 use std::path::PathBuf;
 use villein_config::Sources;
 use villein_core::time::{Duration, Instant};
@@ -37,7 +37,7 @@ impl ReadableSecrets {
     }
 
     #[inline]
-    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
+    pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Start | Input::Reload => self.inspect(cx),
             Input::Tick if self.due.is_some_and(|due| due <= cx.clock.now) => self.inspect(cx),

@@ -4,9 +4,9 @@
 //! the problems. Invariants: a result changes nothing but reports, and whether
 //! the program of a generated file counts as running. A host that is not expected to serve has no result.
 
-use crate::cx::part::Input;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
+use crate::cx::part::{Input, Part};
 use crate::features::health::Trial;
 use crate::features::{Features, duties};
 use std::collections::BTreeMap;
@@ -72,21 +72,7 @@ pub(crate) enum Verdict<'a> {
 }
 
 impl Sites {
-    #[inline]
-    pub(crate) fn handle(&mut self, input: Input, features: &Features, cx: &mut Cx<'_>) {
-        match input {
-            Input::Start | Input::Reload => self.configure(cx),
-            Input::Tick if self.due.is_some_and(|due| due <= cx.clock.now) => {
-                for site in &mut self.all {
-                    site.on_tick(features.duties.report(), cx);
-                }
-            }
-            _ => return,
-        }
-        self.schedule();
-    }
-
-    pub(crate) fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
+    fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
         for site in &mut self.all {
             site.collect(cx, |trial, cx| trial.on_child(id, status, output, cx));
         }
@@ -98,11 +84,6 @@ impl Sites {
         for trial in targets.filter_map(|target| target.running.as_mut()) {
             trial.on_certificate(probe, validity);
         }
-    }
-
-    #[inline]
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.due
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Site> {
@@ -146,6 +127,30 @@ impl Sites {
         let targets = self.all.iter().flat_map(Site::targets);
         let timeouts = targets.filter_map(|target| target.running.as_ref()?.deadline());
         self.due = self.all.iter().map(|site| site.next_round).chain(timeouts).min();
+    }
+}
+
+impl Part for Sites {
+    type Peers<'a> = &'a Features;
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, features: Self::Peers<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start | Input::Reload => self.configure(cx),
+            Input::Tick if self.due.is_some_and(|due| due <= cx.clock.now) => {
+                for site in &mut self.all {
+                    site.on_tick(features.duties.report(), cx);
+                }
+            }
+            Input::Child(id, status, output) => return self.on_child(id, status, output, cx),
+            _ => return,
+        }
+        self.schedule();
+    }
+
+    #[inline]
+    fn deadline(&self) -> Option<Instant> {
+        self.due
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! Invariant: a listener has at most one read under way, so results arrive in order, and a hung disk holds one thread.
 
-use crate::cx::part::Input;
 use crate::cx::Cx;
+use crate::cx::part::Input;
 use std::path::Path;
 use villein_core::note::Level;
 use villein_core::time::Instant;
@@ -27,9 +27,9 @@ pub(crate) struct Listener {
 
 impl TlsListeners {
     #[inline]
-    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
+    pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
         let (now, settings) = (cx.clock.now, &cx.settings.dynamic.tls);
-        if input == Input::Start {
+        if matches!(input, Input::Start) {
             let addresses = settings.iter().map(|files| files.address.clone());
             self.0 = addresses.map(|address| Listener { address, ..Listener::default() }).collect();
         }
@@ -139,7 +139,7 @@ mod tests {
         (tls, test)
     }
 
-    fn reads(tls: &mut TlsListeners, input: Input, test: &mut TestCx) -> bool {
+    fn reads(tls: &mut TlsListeners, input: Input<'_>, test: &mut TestCx) -> bool {
         test.out.clear();
         tls.handle(input, &mut test.cx());
         test.out.actions().any(|action| matches!(action, Action::LoadTls(_)))

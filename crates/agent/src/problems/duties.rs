@@ -2,8 +2,8 @@
 
 use crate::cx::Cx;
 use crate::features::duties::Summary;
-use crate::view::View;
 use crate::records::history::ChangeKind;
+use crate::view::View;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_model::floating::mac_text;

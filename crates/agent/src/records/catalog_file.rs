@@ -5,9 +5,9 @@
 //!
 //! Invariant: a power loss undoes neither a drain, nor the arrival of an instance that a handler knows, once they are written.
 
-use crate::cx::part::Input;
 use super::service_events::{Audience, ServiceEvents};
 use crate::cx::file_stamps::{FileKey, FileStamp, FileStamps};
+use crate::cx::part::{Input, Part};
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::cx::{Cx, host_records};
 use std::borrow::Cow;
@@ -38,6 +38,8 @@ type Entry<Name, Instances> = (Name, Vec<u8>, u64, Instances);
 #[derive(Debug, Default)]
 pub(crate) struct CatalogFile {
     is_reading: bool,
+    /// The lists that have just been read, each with its host and version, until the catalog takes them.
+    restored: Vec<(Text, u64, List)>,
     /// When the file should be written, if it lacks a change.
     due: Option<Instant>,
     /// Whether that write waits for the previous one, or for handlers.
@@ -53,37 +55,8 @@ pub(crate) struct CatalogFile {
 }
 
 impl CatalogFile {
-    #[inline]
-    pub(crate) fn handle(&mut self, input: Input, events: &mut ServiceEvents, cx: &mut Cx<'_>) {
-        let now = cx.clock.now;
-        if !events.unsaved.lists.is_empty() {
-            let is_prompt = self.is_urgent || events.unsaved.lists.has_drain || has_handler(cx);
-            self.due = if is_prompt { Some(now) } else { self.due.or(Some(now + CATALOG_WRITE_DELAY)) };
-        }
-
-        match input {
-            Input::Restore => {
-                self.is_reading = StateFile::Catalog.open(true, cx);
-            }
-            Input::Tick if self.due.is_some_and(|at| at <= now) && !events.has_backlog() => {
-                self.is_blocked = events.unsaved.must_wait || !StateFile::Catalog.is_at_rest(cx);
-                if !self.is_blocked {
-                    self.save(events, cx);
-                }
-            }
-            // Versions change, and lists are withheld, without any event. An earlier release reads no amendments.
-            Input::Exit => {
-                // A generated file may show instances that are still in the backlog, and so not in this file.
-                if !events.has_backlog() {
-                    cx.file_stamps.commit_to_catalog();
-                }
-                let knows_own_version = events.is_ready() || cx.lists.version(&cx.settings.node.name) > 0;
-                if self.is_outdated() || knows_own_version && StateFile::Catalog.exists(cx) {
-                    write_whole(events, cx);
-                }
-            }
-            _ => {}
-        }
+    pub(crate) fn take_restored(&mut self) -> Vec<(Text, u64, List)> {
+        std::mem::take(&mut self.restored)
     }
 
     /// Stores and syncs all changes without the usual delay. After a crash, no other member may be left that knows of them.
@@ -102,10 +75,6 @@ impl CatalogFile {
         }
     }
 
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        if self.is_blocked { None } else { self.due }
-    }
-
     pub(crate) fn is_urgent(&self) -> bool {
         self.is_urgent
     }
@@ -119,7 +88,7 @@ impl CatalogFile {
     }
 
     /// Returns the lists in the file, if it has just been read.
-    pub(crate) fn on_file(
+    fn on_file(
         &mut self,
         id: FileId,
         result: &Result<Option<FileContents>, &str>,
@@ -165,6 +134,52 @@ impl CatalogFile {
             write_whole(events, cx);
             self.has_volatile_tail = false;
         }
+    }
+}
+
+impl Part for CatalogFile {
+    type Peers<'a> = &'a mut ServiceEvents;
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, events: Self::Peers<'_>, cx: &mut Cx<'_>) {
+        if let Input::File(id, result) = input {
+            self.restored = self.on_file(id, result, events, cx);
+            return;
+        }
+
+        let now = cx.clock.now;
+        if !events.unsaved.lists.is_empty() {
+            let is_prompt = self.is_urgent || events.unsaved.lists.has_drain || has_handler(cx);
+            self.due = if is_prompt { Some(now) } else { self.due.or(Some(now + CATALOG_WRITE_DELAY)) };
+        }
+
+        match input {
+            Input::Restore => {
+                self.is_reading = StateFile::Catalog.open(true, cx);
+            }
+            Input::Tick if self.due.is_some_and(|at| at <= now) && !events.has_backlog() => {
+                self.is_blocked = events.unsaved.must_wait || !StateFile::Catalog.is_at_rest(cx);
+                if !self.is_blocked {
+                    self.save(events, cx);
+                }
+            }
+            // Versions change, and lists are withheld, without any event. An earlier release reads no amendments.
+            Input::Exit => {
+                // A generated file may show instances that are still in the backlog, and so not in this file.
+                if !events.has_backlog() {
+                    cx.file_stamps.commit_to_catalog();
+                }
+                let knows_own_version = events.is_ready() || cx.lists.version(&cx.settings.node.name) > 0;
+                if self.is_outdated() || knows_own_version && StateFile::Catalog.exists(cx) {
+                    write_whole(events, cx);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        if self.is_blocked { None } else { self.due }
     }
 }
 

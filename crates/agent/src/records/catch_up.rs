@@ -6,8 +6,8 @@
 //!
 //! Invariant: applying the events of all runs in order yields the present members.
 
-use crate::cx::part::Input;
 use super::service_events::{Audience, ServiceEvents};
+use crate::cx::part::{Input, Part};
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::cx::{Cx, host_records};
 use serde::{Deserialize, Serialize};
@@ -67,16 +67,6 @@ struct Stored {
 }
 
 impl CatchUp {
-    #[inline]
-    pub(crate) fn handle(&mut self, input: Input, events: &mut ServiceEvents, cx: &mut Cx<'_>) {
-        match input {
-            Input::Restore => self.start(events, cx),
-            Input::Tick if self.is_outdated || !events.unsaved.tags.is_empty() => self.save(events, cx),
-            Input::Exit => self.close(events, cx),
-            _ => {}
-        }
-    }
-
     /// Begins to read the file. The node has restored the members of its snapshot.
     fn start(&mut self, events: &mut ServiceEvents, cx: &mut Cx<'_>) {
         if cx.settings.answers_http {
@@ -98,7 +88,7 @@ impl CatchUp {
         self.written == Written::Lost
     }
 
-    pub(crate) fn on_file(
+    fn on_file(
         &mut self,
         id: FileId,
         result: &Result<Option<FileContents>, &str>,
@@ -264,6 +254,21 @@ impl CatchUp {
         let mut member = known?;
         member.tags.remove(SERVICES.as_bytes());
         Some(member)
+    }
+}
+
+impl Part for CatchUp {
+    type Peers<'a> = &'a mut ServiceEvents;
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, events: Self::Peers<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Restore => self.start(events, cx),
+            Input::Tick if self.is_outdated || !events.unsaved.tags.is_empty() => self.save(events, cx),
+            Input::Exit => self.close(events, cx),
+            Input::File(id, result) => self.on_file(id, result, events, cx),
+            _ => {}
+        }
     }
 }
 

@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cx::part::Input;
 use super::late_departures::{LateDepartures, Testimonies, Verdict};
 use super::own_services::OwnServices;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::faults::Fault;
+use crate::cx::part::{Input, Part};
 use crate::cx::state_file::{Outcome, StateFile, pause_after};
 use serde::{Deserialize, Serialize};
 use villein_core::member::{Event, MemberEventKind};
@@ -89,44 +89,6 @@ struct Saved {
 }
 
 impl Departures {
-    #[inline]
-    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
-        if cx.stale.is_some() || self.is_in_minority {
-            self.out_of_contact.get_or_insert(cx.clock.now.into());
-        } else if self.out_of_contact.take().is_some_and(|since| since.age(cx.clock.now) > CONTACT_GAP) {
-            self.established_at = cx.clock.now + SERVICE_MISSED;
-            self.late.on_gap();
-        }
-        if self.is_read && self.own_services.has_outgrown_file(cx) {
-            self.is_unsaved = true;
-        }
-
-        if input == Input::Tick {
-            self.search_markers(cx);
-        }
-
-        self.late.follow(cx);
-        if input == Input::Tick && self.late.deadline().is_some_and(|due| due <= cx.clock.now) {
-            self.ask_about_unconfirmed(cx);
-        }
-
-        match input {
-            Input::Restore => {
-                self.established_at = cx.clock.now + SERVICE_MISSED;
-                StateFile::Departures.open(true, cx);
-            }
-            Input::Tick if self.write_deadline().is_some_and(|due| due <= cx.clock.now) => self.save(cx),
-            // The next run measures its downtime from the time in the file.
-            Input::Exit if self.is_read => self.save(cx),
-            _ => {}
-        }
-    }
-
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        let search = (!self.unexplained.is_empty()).then_some(self.next_search);
-        earliest([self.write_deadline(), self.late.deadline(), search])
-    }
-
     fn write_deadline(&self) -> Option<Instant> {
         (self.is_unsaved && self.is_read).then_some(self.next_write)
     }
@@ -236,7 +198,7 @@ impl Departures {
     }
 
     /// Confirms or drops the departures about which other agents were asked.
-    pub(crate) fn on_answers(&mut self, answers: &Answers, cx: &Cx<'_>) {
+    fn on_answers(&mut self, answers: &Answers, cx: &Cx<'_>) {
         let testimonies = Testimonies::read(answers);
         for name in self.late.take_asked() {
             let Some(departure) = self.services.get_mut(&name).filter(|one| one.is_unconfirmed) else {
@@ -286,12 +248,7 @@ impl Departures {
         keep_newest(&mut self.hosts, OUTAGE_HOSTS);
     }
 
-    pub(crate) fn on_file(
-        &mut self,
-        id: FileId,
-        result: &Result<Option<FileContents>, &str>,
-        cx: &mut Cx<'_>,
-    ) {
+    fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         let Some(Outcome::Read(file)) = StateFile::Departures.on_file(id, result, cx) else { return };
         self.is_read = true;
         let Some(Saved {
@@ -434,6 +391,54 @@ impl Departures {
     }
 }
 
+impl Part for Departures {
+    type Peers<'a> = ();
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::File(id, result) => return self.on_file(id, result, cx),
+            Input::Answers(_, answers) => return self.on_answers(answers, cx),
+            _ => {}
+        }
+
+        if cx.stale.is_some() || self.is_in_minority {
+            self.out_of_contact.get_or_insert(cx.clock.now.into());
+        } else if self.out_of_contact.take().is_some_and(|since| since.age(cx.clock.now) > CONTACT_GAP) {
+            self.established_at = cx.clock.now + SERVICE_MISSED;
+            self.late.on_gap();
+        }
+        if self.is_read && self.own_services.has_outgrown_file(cx) {
+            self.is_unsaved = true;
+        }
+
+        if matches!(input, Input::Tick) {
+            self.search_markers(cx);
+        }
+
+        self.late.follow(cx);
+        if matches!(input, Input::Tick) && self.late.deadline().is_some_and(|due| due <= cx.clock.now) {
+            self.ask_about_unconfirmed(cx);
+        }
+
+        match input {
+            Input::Restore => {
+                self.established_at = cx.clock.now + SERVICE_MISSED;
+                StateFile::Departures.open(true, cx);
+            }
+            Input::Tick if self.write_deadline().is_some_and(|due| due <= cx.clock.now) => self.save(cx),
+            // The next run measures its downtime from the time in the file.
+            Input::Exit if self.is_read => self.save(cx),
+            _ => {}
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let search = (!self.unexplained.is_empty()).then_some(self.next_search);
+        earliest([self.write_deadline(), self.late.deadline(), search])
+    }
+}
+
 impl Departure {
     fn counts(&self, now: Instant) -> bool {
         !self.is_unconfirmed && self.at.age(now) < SERVICE_MISSED
@@ -514,7 +519,7 @@ mod tests {
     fn restored(file: Vec<u8>) -> Outages {
         let (mut departures, mut test) = (Departures::default(), TestCx::new(config()));
         test.settings.snapshot_path = Some("snapshot".into());
-        departures.handle(Input::Restore, &mut test.cx());
+        departures.handle(Input::Restore, (), &mut test.cx());
         departures.on_file(FileOwner::Departures.id(0), &Ok(Some(FileContents(file))), &mut test.cx());
         departures.current(&test.cx())
     }

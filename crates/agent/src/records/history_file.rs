@@ -4,10 +4,10 @@
 //!
 //! Invariant: except at the exit, the file is written only after a change, and at most once in [`HISTORY_WRITE_PAUSE`].
 
-use crate::cx::part::Input;
 use super::history::{Before, Change, ChangeKind, History};
 use super::journal::{Journal, SavedRecord};
 use crate::cx::Cx;
+use crate::cx::part::{Input, Part};
 use crate::cx::state_file::{Outcome, StateFile, pause_after};
 use serde::{Deserialize, Serialize};
 use villein_core::member::Status;
@@ -20,8 +20,11 @@ use villein_model::moment::Moment;
 /// First bytes of the file. A [`Saved`] follows in postcard, and then perhaps a [`Trailer`].
 const MAGIC: &[u8] = b"villein history 1\n";
 
-#[derive(Debug, Default)]
-pub(crate) struct HistoryFile {
+/// The history and the journal, with their file.
+#[derive(Debug)]
+pub(crate) struct StoredHistory {
+    pub(crate) changes: History,
+    pub(crate) journal: Journal,
     /// Whether the file of the previous run has been read. Nothing is written before that.
     is_read: bool,
     /// [`History::revision`] at the last write.
@@ -48,51 +51,64 @@ struct Trailer {
     before: Vec<Before>,
 }
 
-impl HistoryFile {
-    #[inline]
-    pub(crate) fn handle(&mut self, input: Input, history: &History, journal: &Journal, cx: &mut Cx<'_>) {
-        match input {
-            Input::Start => {
-                StateFile::History.open(cx.settings.answers_http, cx);
-            }
-            Input::Tick if self.deadline(history).is_some_and(|due| due <= cx.clock.now) => {
-                self.write(history, journal, cx);
-            }
-            // Even without a change, the time of this write shows the next run how long no agent has watched.
-            Input::Exit if self.is_read => self.write(history, journal, cx),
-            _ => {}
+impl StoredHistory {
+    pub(crate) fn new(own_name: Text) -> StoredHistory {
+        StoredHistory {
+            changes: History::default(),
+            journal: Journal::new(own_name),
+            is_read: false,
+            saved_revision: 0,
+            next_write: Instant::default(),
         }
     }
 
     /// A missing or damaged file counts as empty.
-    pub(crate) fn on_file(
-        &mut self,
-        id: FileId,
-        result: &Result<Option<FileContents>, &str>,
-        history: &mut History,
-        journal: &mut Journal,
-        cx: &mut Cx<'_>,
-    ) {
+    fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         let Some(Outcome::Read(file)) = StateFile::History.on_file(id, result, cx) else { return };
         self.is_read = true;
         if let Some(saved) = file.and_then(Saved::decode) {
             let is_alive = |name: &Text| cx.node.member(name).is_some_and(|one| one.status == Status::Alive);
-            saved.restore(history, journal, is_alive, (cx.clock.now, cx.clock.unix_seconds));
+            saved.restore(
+                &mut self.changes,
+                &mut self.journal,
+                is_alive,
+                (cx.clock.now, cx.clock.unix_seconds),
+            );
         }
     }
 
-    pub(crate) fn deadline(&self, history: &History) -> Option<Instant> {
-        let is_outdated = self.is_read && self.saved_revision != history.revision();
-        is_outdated.then_some(self.next_write)
-    }
-
-    fn write(&mut self, history: &History, journal: &Journal, cx: &mut Cx<'_>) {
-        let file = Saved::new(history, journal, (cx.clock.now, cx.clock.unix_seconds)).encode();
+    fn write(&mut self, cx: &mut Cx<'_>) {
+        let file = Saved::new(&self.changes, &self.journal, (cx.clock.now, cx.clock.unix_seconds)).encode();
         let pause = pause_after(&file, HISTORY_WRITE_PAUSE);
         StateFile::History.write(file, cx);
 
-        self.saved_revision = history.revision();
+        self.saved_revision = self.changes.revision();
         self.next_write = cx.clock.now + pause;
+    }
+}
+
+impl Part for StoredHistory {
+    type Peers<'a> = ();
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start => {
+                StateFile::History.open(cx.settings.answers_http, cx);
+            }
+            Input::Tick if self.deadline().is_some_and(|due| due <= cx.clock.now) => {
+                self.write(cx);
+            }
+            // Even without a change, the time of this write shows the next run how long no agent has watched.
+            Input::Exit if self.is_read => self.write(cx),
+            Input::File(id, result) => self.on_file(id, result, cx),
+            _ => {}
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let is_outdated = self.is_read && self.saved_revision != self.changes.revision();
+        is_outdated.then_some(self.next_write)
     }
 }
 

@@ -3,6 +3,7 @@
 //! Invariant: no instance gives way to a marker. Releases up to 0.7 refuse a longer list, so a marker without room is left out,
 //! and `status` names it.
 
+use crate::cx::part::Part;
 use std::collections::BTreeSet;
 
 use crate::cx::Cx;
@@ -107,6 +108,10 @@ impl OwnList {
         markers.extend(self.retired.iter().filter(|marker| !is_offered_again(marker, instances)).cloned());
         markers
     }
+}
+
+impl Part for OwnList {
+    type Peers<'a> = ();
 }
 
 /// They follow the settings and not the certificates, so a missing certificate never sends Prometheus to plain HTTP.

@@ -5,7 +5,10 @@
 //!
 //! Invariant: while [`QueuedDepartures::are_safe`] is false, `SNAPSHOT.catalog` and `SNAPSHOT.members` do not change.
 
+use super::catalog_file::CatalogFile;
+use super::service_events::ServiceEvents;
 use crate::cx::Cx;
+use crate::cx::part::{Input, Part};
 use crate::features::handlers;
 use crate::io::SyncTarget;
 use villein_core::time::Instant;
@@ -29,13 +32,13 @@ impl QueuedDepartures {
         self.sync_at.get_or_insert(cx.clock.now + DEPARTURE_SYNC_DELAY);
     }
 
-    pub(crate) fn are_safe(&self) -> bool {
+    fn are_safe(&self) -> bool {
         self.safe == self.reported
     }
 
     /// `is_urgent` says whether the state files have a change that must not wait for handlers.
     #[inline]
-    pub(crate) fn on_tick(&mut self, handlers: handlers::Report<'_>, is_urgent: bool, cx: &mut Cx<'_>) {
+    fn on_tick(&mut self, handlers: handlers::Report<'_>, is_urgent: bool, cx: &mut Cx<'_>) {
         if self.are_safe() {
             return;
         }
@@ -55,8 +58,26 @@ impl QueuedDepartures {
         self.safe = self.safe.max(self.syncing.take().unwrap_or_default());
         debug_assert!(self.are_safe() || self.sync_at.is_some(), "a later departure has its own timer");
     }
+}
 
-    pub(crate) fn deadline(&self) -> Option<Instant> {
+impl Part for QueuedDepartures {
+    type Peers<'a> = (handlers::Report<'a>, &'a CatalogFile, &'a mut ServiceEvents);
+
+    #[inline]
+    fn handle(
+        &mut self,
+        input: Input<'_>,
+        (handlers, catalog_file, events): Self::Peers<'_>,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Input::Tick = input {
+            let is_urgent = catalog_file.is_urgent() || events.unsaved.is_urgent();
+            self.on_tick(handlers, is_urgent, cx);
+            events.unsaved.must_wait = !self.are_safe();
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
         self.sync_at.filter(|_| self.syncing.is_none())
     }
 }

@@ -6,6 +6,7 @@
 //! Invariant: applying the events of all runs in order yields the instances of the view.
 
 use crate::cx::Cx;
+use crate::cx::part::Part;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::text::Text;
@@ -186,6 +187,10 @@ impl ServiceEvents {
         };
         Update { name, inherited, before, now }
     }
+}
+
+impl Part for ServiceEvents {
+    type Peers<'a> = ();
 }
 
 impl Update {

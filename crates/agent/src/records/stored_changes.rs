@@ -4,10 +4,10 @@
 //!
 //! Invariant: a change counts as stored only after a sync that began later, and before whose answer no write has failed.
 
-use crate::cx::part::Input;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::faults::FailedFile;
+use crate::cx::part::{Input, Part};
 use crate::cx::request::{RequestId, Response};
 use villein_core::time::Instant;
 use villein_model::limits::CHANGE_STORED;
@@ -61,24 +61,6 @@ impl StoredChanges {
         self.stored == self.changes
     }
 
-    #[inline]
-    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
-        if input != Input::Tick || self.are_stored() {
-            return;
-        }
-
-        // After a failure, the node waits before it writes again. Only a new change is worth an earlier attempt.
-        let may_succeed = self.attempted < self.changes || !cx.node.is_snapshot_behind();
-        if self.sync.is_none() && may_succeed {
-            self.attempted = self.changes;
-            self.sync = Some(OpenSync { changes: self.changes, has_failed: false });
-            cx.emit(Effect::SyncSnapshot);
-        }
-
-        let now = cx.clock.now;
-        self.respond(|client| client.until <= now, &Err(NOT_STORED.to_owned()), cx);
-    }
-
     pub(crate) fn on_write_failed(&mut self) {
         if let Some(sync) = &mut self.sync {
             sync.has_failed = true;
@@ -103,8 +85,30 @@ impl StoredChanges {
             cx.respond(client.id, Response::Done(result.clone()));
         }
     }
+}
 
-    pub(crate) fn deadline(&self) -> Option<Instant> {
+impl Part for StoredChanges {
+    type Peers<'a> = ();
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
+        if !matches!(input, Input::Tick) || self.are_stored() {
+            return;
+        }
+
+        // After a failure, the node waits before it writes again. Only a new change is worth an earlier attempt.
+        let may_succeed = self.attempted < self.changes || !cx.node.is_snapshot_behind();
+        if self.sync.is_none() && may_succeed {
+            self.attempted = self.changes;
+            self.sync = Some(OpenSync { changes: self.changes, has_failed: false });
+            cx.emit(Effect::SyncSnapshot);
+        }
+
+        let now = cx.clock.now;
+        self.respond(|client| client.until <= now, &Err(NOT_STORED.to_owned()), cx);
+    }
+
+    fn deadline(&self) -> Option<Instant> {
         // A change arrives with an effect, which may follow the last tick of its input.
         let unattempted = (self.sync.is_none() && self.attempted < self.changes).then_some(Instant::ORIGIN);
         self.clients.iter().map(|client| client.until).chain(unattempted).min()

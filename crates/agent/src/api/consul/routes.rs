@@ -16,9 +16,9 @@ use crate::cx::effect::Effect;
 use crate::cx::request::{
     CheckAccess, CheckChange, HostChecks, InstanceChange, KeptChecks, Maintenance, RequestId,
 };
-use crate::view::View;
 use crate::records::discovery::index::Topic;
 use crate::records::discovery::readers::{Client, Subscription};
+use crate::view::View;
 use std::net::SocketAddr;
 use villein_config::entry::service::Source;
 use villein_core::text::Text;

@@ -29,6 +29,7 @@ use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
+use crate::cx::part::{Input, Part};
 use crate::cx::request::{RequestId, Response};
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::features::cluster::LifecycleState;
@@ -36,7 +37,6 @@ use crate::ops::status::StatusCollector;
 use crate::problems::connectivity::may_be_partitioned;
 use crate::records::history::ChangeKind;
 use crate::records::notifiers::Candidates;
-use crate::cx::part::Input;
 use crate::view::View;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -58,7 +58,7 @@ pub(crate) struct Alerts {
     configured_at: Instant,
     ledger: Ledger,
     has_opened_file: bool,
-    pub(super) candidates: Candidates,
+    pub(crate) candidates: Candidates,
     /// The notifying hosts, the state of the cluster for which they were chosen, and the earliest time to do that again.
     hosts: Vec<Text>,
     chosen_for: Option<(u64, Option<StaleReason>)>,
@@ -106,25 +106,6 @@ fn is_lasting(reason: StaleReason, view: View<'_>, cx: &Cx<'_>) -> bool {
 }
 
 impl Alerts {
-    #[inline]
-    pub(crate) fn handle(
-        &mut self,
-        input: Input,
-        status: &mut StatusCollector,
-        view: View<'_>,
-        cx: &mut Cx<'_>,
-    ) {
-        match input {
-            Input::Start | Input::Reload => self.configure(cx),
-            Input::Tick if self.group.is_some() || self.deadline.is_some() => self.advance(status, view, cx),
-            _ => {}
-        }
-    }
-
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.deadline
-    }
-
     fn configure(&mut self, cx: &mut Cx<'_>) {
         let group = cx.settings.dynamic.alert_group();
         if std::mem::replace(&mut self.group, group) == group {
@@ -147,12 +128,7 @@ impl Alerts {
     }
 
     /// A disk that hangs must not delay an alert, so nothing waits for the file.
-    pub(crate) fn on_file(
-        &mut self,
-        id: FileId,
-        result: &Result<Option<FileContents>, &str>,
-        cx: &mut Cx<'_>,
-    ) {
+    fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         if let Some(Outcome::Read(Some(file))) = StateFile::Alerts.on_file(id, result, cx) {
             self.merge(Ledger::decode(file).unwrap_or_default(), cx);
             self.hand_over_at = (!self.ledger.is_empty()).then_some(cx.clock.now);
@@ -385,7 +361,7 @@ impl Alerts {
         unsent.map(|(id, alert)| News { id, sequence: alert.sequence }).collect()
     }
 
-    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+    fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         let CallNews::Heard { body, .. } = news else { return };
         if let Some(Exchange { from, attempt, approved, .. }) = self.receive(body, cx) {
             if *from < *cx.node.name() {
@@ -403,7 +379,7 @@ impl Alerts {
         cx.hang_up(call);
     }
 
-    pub(crate) fn on_answers(&mut self, number: u64, answers: &Answers, cx: &mut Cx<'_>) {
+    fn on_answers(&mut self, number: u64, answers: &Answers, cx: &mut Cx<'_>) {
         let Some(pending) = self.exchange.take_if(|pending| pending.fan_out == number) else { return };
         for (host, answer) in answers {
             let answer = answer.as_ref().ok().and_then(|body| self.receive(body, cx));
@@ -473,7 +449,7 @@ impl Alerts {
         cx.respond(client, Response::Done(Err(refusal.to_owned())));
     }
 
-    pub(crate) fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
+    fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
         if let Some(running) = &mut self.running {
             running.delivery.on_child(id, status, output, &mut self.ledger, cx);
             StateFile::Alerts.write(self.ledger.encode(), cx);
@@ -504,5 +480,26 @@ impl Alerts {
         if let Some(trial) = trial {
             trial.respond(cx);
         }
+    }
+}
+
+impl Part for Alerts {
+    type Peers<'a> = (&'a mut StatusCollector, View<'a>);
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, (status, view): Self::Peers<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start | Input::Reload => self.configure(cx),
+            Input::Tick if self.group.is_some() || self.deadline.is_some() => self.advance(status, view, cx),
+            Input::Child(id, status, output) => self.on_child(id, status, output, cx),
+            Input::File(id, result) => self.on_file(id, result, cx),
+            Input::Call(call, news) => self.on_call(call, news, cx),
+            Input::Answers(number, answers) => self.on_answers(number, answers, cx),
+            _ => {}
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.deadline
     }
 }

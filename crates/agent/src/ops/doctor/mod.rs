@@ -20,6 +20,7 @@ use self::problems::{Diagnosis, Hosts, Rank};
 use self::watch::Watch;
 use crate::cx::Cx;
 use crate::cx::effect::{DoctorCall, ReplyTo};
+use crate::cx::part::{Input, Part};
 use crate::cx::request::{RequestId, Response};
 use crate::view::View;
 use std::collections::BTreeMap;
@@ -283,7 +284,7 @@ impl Doctor {
     }
 
     /// Handles what happens in a call.
-    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+    fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         if let Some(&asking) = self.passed.get(&call) {
             if let CallNews::Heard { body, .. } = news {
                 cx.command(ReplyTo::Nobody, Command::Say { call: asking, body: body.clone() });
@@ -370,9 +371,22 @@ impl Doctor {
             self.test_for_log(&member, cx);
         }
     }
+}
+
+impl Part for Doctor {
+    type Peers<'a> = ();
 
     #[inline]
-    pub(crate) fn deadline(&self) -> Option<Instant> {
+    fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Call(call, news) => self.on_call(call, news, cx),
+            Input::File(id, result) => self.key_age.on_file(id, result, cx),
+            _ => {}
+        }
+    }
+
+    #[inline]
+    fn deadline(&self) -> Option<Instant> {
         if self.is_idle() {
             return None;
         }

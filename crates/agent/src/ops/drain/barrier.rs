@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::roster::Roster;
-use super::{Announcement, Blocker, HealthTags, Parts};
+use super::{Announcement, Blocker, Consumers, HealthTags};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
@@ -126,8 +126,8 @@ impl Barrier {
         }
     }
 
-    pub(crate) fn on_tick(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) {
-        self.watch_margin(parts, cx);
+    pub(crate) fn on_tick(&mut self, consumers: &mut Consumers<'_>, cx: &mut Cx<'_>) {
+        self.watch_margin(consumers, cx);
         if self.clients.is_empty() && self.inquiries.is_empty() {
             return;
         }
@@ -135,7 +135,7 @@ impl Barrier {
         let mut versions = BTreeMap::<Text, u64>::new();
         for client in self.clients.values_mut() {
             let version = versions.entry(client.service.clone()).or_default();
-            *version = client.version(parts.features, cx).max(*version);
+            *version = client.version(consumers.features, cx).max(*version);
         }
         let is_obsolete = |service: &Text, Inquiry { announcement, .. }: &mut Inquiry| {
             versions.get(service) != Some(&announcement.version) || announcement.tags != tags
@@ -144,15 +144,15 @@ impl Barrier {
             inquiry.roster.hang_up(cx);
         }
         for (service, version) in &versions {
-            self.advance((service, *version), &tags, parts, cx);
+            self.advance((service, *version), &tags, consumers, cx);
         }
-        self.watch_margin(parts, cx);
+        self.watch_margin(consumers, cx);
     }
 
-    fn watch_margin(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) {
+    fn watch_margin(&mut self, consumers: &mut Consumers<'_>, cx: &mut Cx<'_>) {
         let wants_quorum = self.clients.values().any(|client| client.wants_quorum);
         if std::mem::replace(&mut self.watches_margin, wants_quorum) != wants_quorum {
-            parts.features.handle(store::Input::WatchMargin(wants_quorum), cx);
+            consumers.features.handle(store::Input::WatchMargin(wants_quorum), cx);
         }
     }
 
@@ -161,14 +161,14 @@ impl Barrier {
         &mut self,
         (service, version): (&Text, u64),
         tags: &HealthTags,
-        parts: &mut Parts<'_>,
+        consumers: &mut Consumers<'_>,
         cx: &mut Cx<'_>,
     ) {
         let new = || {
             let target = service.to_string();
             // The files of all services follow an instance that has gone meanwhile.
             let unknown = if target.starts_with(INSTANCE_MARK) { "" } else { &target };
-            let followed = parts.features.health.report().service_of(&target).unwrap_or(unknown).into();
+            let followed = consumers.features.health.report().service_of(&target).unwrap_or(unknown).into();
             Inquiry::new(
                 service.clone(),
                 Announcement::new(cx.node.name().into(), (followed, version), tags.clone()),
@@ -181,10 +181,10 @@ impl Barrier {
             .clients
             .values_mut()
             .filter(|client| client.service == *service && client.waits == is_awaited);
-        let patience = clients.filter_map(|client| client.patience(parts.features, now)).min();
-        let blockers = inquiry.blockers(patience.is_none_or(|until| now < until), parts, cx);
+        let patience = clients.filter_map(|client| client.patience(consumers.features, now)).min();
+        let blockers = inquiry.blockers(patience.is_none_or(|until| now < until), consumers, cx);
         inquiry.next = inquiry.next_poll(patience, now);
-        let features = &*parts.features;
+        let features = &*consumers.features;
         let margin = if self.watches_margin { features.store.report().margin(cx) } else { Margin::Holds };
         let own = |client: &Client| {
             let mut own = client.local_blockers(features);
@@ -307,23 +307,23 @@ impl Inquiry {
     fn blockers(
         &mut self,
         awaits_readers: bool,
-        parts: &mut Parts<'_>,
+        consumers: &mut Consumers<'_>,
         cx: &mut Cx<'_>,
     ) -> Vec<(Text, String)> {
         let now = cx.clock.now;
         self.roster.follow_members(cx);
-        let mut own = self.announcement.blocker(parts, cx);
+        let mut own = self.announcement.blocker(consumers, cx);
         if !awaits_readers {
             self.give_up_on_readers(&mut own, cx);
         }
-        let features = &*parts.features;
+        let features = &*consumers.features;
         self.call(cx);
         let mut behind: Vec<(Text, String)> = self.roster.blockers().take(DRAIN_NAMED).collect();
 
         // The files of an isolated host count as held even when they have its own change, so only the cause is named.
         let is_isolated = cx.stale.is_some_and(|reason| reason != StaleReason::AwaitingMembers);
         let of_consumers = if is_isolated { None } else { own.map(|own| own.text().to_owned()) };
-        let reasons = of_consumers.into_iter().chain(agent_blocker(parts, cx));
+        let reasons = of_consumers.into_iter().chain(agent_blocker(consumers, cx));
         behind.extend(reasons.map(|why| (self.announcement.node.clone(), why)));
         if !behind.is_empty() {
             self.applied_at = None;
@@ -391,8 +391,8 @@ impl Inquiry {
 }
 
 /// Why this agent cannot vouch for a change, whatever the members say.
-fn agent_blocker(parts: &Parts<'_>, cx: &Cx<'_>) -> Option<String> {
-    let features = &*parts.features;
+fn agent_blocker(consumers: &Consumers<'_>, cx: &Cx<'_>) -> Option<String> {
+    let features = &*consumers.features;
     // Awaited members are named one by one.
     if let Some(reason) = cx.stale.filter(|reason| *reason != StaleReason::AwaitingMembers) {
         return Some(reason.to_string());
@@ -401,7 +401,7 @@ fn agent_blocker(parts: &Parts<'_>, cx: &Cx<'_>) -> Option<String> {
         return Some(StaleReason::AwaitingInstances.to_string());
     }
     let unwritten = [
-        (cx.node.is_snapshot_behind() || !parts.are_changes_stored, "snapshot"),
+        (cx.node.is_snapshot_behind() || !consumers.are_changes_stored, "snapshot"),
         (StateFile::Health.is_behind(cx), "file in run_dir"),
         // The snapshot overrides the tags file.
         (features.cluster.report().is_tags_file_behind && cx.settings.snapshot_path.is_none(), "tags file"),

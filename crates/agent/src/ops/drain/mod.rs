@@ -18,9 +18,9 @@ use self::readers::ReaderWait;
 use self::responder::Responder;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
+use crate::cx::part::{Input, Part};
 use crate::cx::request::RequestId;
 use crate::features::{Features, dns, files};
-use crate::cx::part::Input;
 use crate::records::catalog_file::CatalogFile;
 use crate::records::discovery::Discovery;
 use villein_core::command::Reply;
@@ -42,7 +42,7 @@ pub(crate) struct DrainBarrier {
 }
 
 /// The parts of this agent that must follow a drain.
-pub(crate) struct Parts<'a> {
+pub(crate) struct Consumers<'a> {
     pub(crate) features: &'a mut Features,
     pub(crate) discovery: &'a mut Discovery,
     pub(crate) catalog_file: &'a mut CatalogFile,
@@ -91,23 +91,32 @@ impl DrainBarrier {
         self.barrier.on_calling(service, member, reply, cx);
     }
 
-    pub(crate) fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+    fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
         if call.is_dialed() {
             self.barrier.on_call(call, news, cx);
         } else {
             self.responder.on_call(call, news, cx.clock.now);
         }
     }
+}
 
-    pub(crate) fn handle(&mut self, input: Input, parts: &mut Parts<'_>, cx: &mut Cx<'_>) {
-        if input == Input::Tick {
-            self.responder.on_tick(parts, cx);
-            self.barrier.on_tick(parts, cx);
+impl Part for DrainBarrier {
+    type Peers<'a> = Consumers<'a>;
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, mut consumers: Self::Peers<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Tick => {
+                self.responder.on_tick(&mut consumers, cx);
+                self.barrier.on_tick(&mut consumers, cx);
+            }
+            Input::Call(call, news) => self.on_call(call, news, cx),
+            _ => {}
         }
     }
 
     #[inline]
-    pub(crate) fn deadline(&self) -> Option<Instant> {
+    fn deadline(&self) -> Option<Instant> {
         earliest([self.barrier.deadline(), self.responder.deadline()])
     }
 }
@@ -143,18 +152,18 @@ impl Announcement {
     }
 
     /// Why this agent has not followed yet; `None` if it has.
-    fn blocker(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) -> Option<Blocker> {
-        let of_agent = self.agent_blocker(parts, cx);
+    fn blocker(&mut self, consumers: &mut Consumers<'_>, cx: &mut Cx<'_>) -> Option<Blocker> {
+        let of_agent = self.agent_blocker(consumers, cx);
         if self.known.is_none() {
             self.readers = ReaderWait::default();
             return of_agent.map(Blocker::Agent);
         }
-        let of_readers = self.readers.blocker(&self.service, parts.discovery, cx);
+        let of_readers = self.readers.blocker(&self.service, consumers.discovery, cx);
         of_agent.map(Blocker::Agent).or(of_readers.map(Blocker::Readers))
     }
 
-    fn agent_blocker(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) -> Option<String> {
-        let Parts { features, catalog_file, .. } = parts;
+    fn agent_blocker(&mut self, consumers: &mut Consumers<'_>, cx: &mut Cx<'_>) -> Option<String> {
+        let Consumers { features, catalog_file, .. } = consumers;
         let member = cx.node.member(&self.node);
         let has_list = cx.lists.version(&self.node) >= self.version;
         let Some(member) = member.filter(|member| has_list && health_tags(member) == self.tags) else {

@@ -1,6 +1,6 @@
 //! The side of a member: confirms when it has applied another host's health, and until then reports what blocks it.
 
-use super::{Announcement, Blocker, Parts};
+use super::{Announcement, Blocker, Consumers};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use villein_core::command::Command;
@@ -46,9 +46,9 @@ impl Responder {
         self.questions.iter().filter_map(|question| question.announcement.readers.next).min()
     }
 
-    pub(crate) fn on_tick(&mut self, parts: &mut Parts<'_>, cx: &mut Cx<'_>) {
+    pub(crate) fn on_tick(&mut self, consumers: &mut Consumers<'_>, cx: &mut Cx<'_>) {
         self.questions.retain_mut(|question| {
-            let mut blocker = question.announcement.blocker(parts, cx);
+            let mut blocker = question.announcement.blocker(consumers, cx);
             let is_late = question.patience.is_some_and(|until| until <= cx.clock.now);
             blocker.take_if(|blocker| is_late && matches!(blocker, Blocker::Readers(_)));
             if blocker.is_none() || blocker != question.sent {

@@ -33,8 +33,8 @@ use self::verification::{Change, Verification};
 use crate::cx::Cx;
 use crate::cx::child::is_running_file_command;
 use crate::cx::effect::Effect;
+use crate::cx::part::{Input, Part};
 use crate::cx::request::{RequestId, Response};
-use crate::cx::part::Input;
 use crate::view::View;
 use std::path::Path;
 use villein_config::lists::Verdict;
@@ -42,7 +42,7 @@ use villein_config::merge::merge;
 use villein_config::reload::{Plan, Reloader};
 use villein_core::time::{Instant, earliest};
 use villein_model::io::preflight::{Preflight, PreflightRequest};
-use villein_model::io::{ConfigFile, Conn};
+use villein_model::io::{ConfigFile, Conn, FileContents};
 use villein_model::limits::PREVIEW_WAIT;
 use villein_rpc::Reply;
 use villein_rpc::reload::{NEEDS_STAGING, PRIVATE_COPIES, Reload};
@@ -253,28 +253,46 @@ impl Reloads {
         }
     }
 
-    #[inline]
-    pub(crate) fn handle(&mut self, input: Input, view: View<'_>, cx: &mut Cx<'_>) {
-        match (input, &mut self.current) {
-            (Input::Reload, Some(request)) => match &mut request.stage {
-                Stage::Applying(verification) => verification.on_reload(),
-                _ => request.is_overtaken = true,
-            },
-            (Input::Tick, Some(_)) => {
-                self.current = self.current.take().and_then(|request| request.advance(view, cx));
-                if let Some(request) = &mut self.current {
-                    request.report_progress(view, cx);
-                }
-            }
-            _ => {}
-        }
-        if input == Input::Tick && self.signals.is_busy() {
-            self.signals.advance(self.current.is_some(), view, cx);
+    /// New settings are in effect. Unless the current request has applied them, it has judged outdated ones.
+    fn on_reloaded(&mut self) {
+        let Some(request) = &mut self.current else { return };
+        match &mut request.stage {
+            Stage::Applying(verification) => verification.on_reload(),
+            _ => request.is_overtaken = true,
         }
     }
 
     #[inline]
-    pub(crate) fn deadline(&self) -> Option<Instant> {
+    fn advance(&mut self, view: View<'_>, cx: &mut Cx<'_>) {
+        if self.current.is_some() {
+            self.current = self.current.take().and_then(|request| request.advance(view, cx));
+        }
+        if let Some(request) = &mut self.current {
+            request.report_progress(view, cx);
+        }
+        if self.signals.is_busy() {
+            self.signals.advance(self.current.is_some(), view, cx);
+        }
+    }
+}
+
+impl Part for Reloads {
+    type Peers<'a> = View<'a>;
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, view: Self::Peers<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Reload => self.on_reloaded(),
+            Input::Tick => self.advance(view, cx),
+            Input::Child(id, status, output) => self.on_answer(Answer::Child(id, status, output), cx),
+            Input::File(id, result) => self.on_answer(Answer::File(id, contents(result)), cx),
+            Input::Answers(number, answers) => self.on_answer(Answer::Voters(number, answers), cx),
+            _ => {}
+        }
+    }
+
+    #[inline]
+    fn deadline(&self) -> Option<Instant> {
         let Some(request) = &self.current else { return self.signals.deadline() };
         let of_stage = match &request.stage {
             Stage::Reading { until } => request.client.map(|_| *until),
@@ -284,6 +302,11 @@ impl Reloads {
         };
         earliest([of_stage, request.client.and(request.reporter.deadline()), self.signals.deadline()])
     }
+}
+
+/// The result of a file operation, as a preview keeps it.
+fn contents(result: &Result<Option<FileContents>, &str>) -> Result<Option<Vec<u8>>, String> {
+    result.clone().map(|file| file.map(|contents| contents.0)).map_err(str::to_owned)
 }
 
 impl Request {

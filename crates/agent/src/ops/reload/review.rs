@@ -4,8 +4,8 @@
 //! with the entries and the templates in use. Invariant: white space, and the division into files, make no difference.
 
 use crate::cx::Cx;
-use crate::view::View;
 use crate::monitor::config::OnDisk;
+use crate::view::View;
 use villein_config::File;
 use villein_config::entry::file::{FileRule, Source};
 use villein_config::merge::merge;

@@ -11,9 +11,9 @@ use self::settings::Subject;
 use crate::cx::Cx;
 use crate::cx::fanout::{Answers, NoAnswer};
 use crate::cx::ids::FanOutOwner;
+use crate::cx::part::{Input, Part};
 use crate::cx::request::{RequestId, Response};
 use crate::features::files::departed::may_return;
-use crate::cx::part::Input;
 use crate::view::View;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -83,7 +83,7 @@ impl Security {
         }
     }
 
-    pub(crate) fn on_call(
+    fn on_call(
         &mut self,
         call: StreamId,
         news: &CallNews,
@@ -201,7 +201,7 @@ impl Security {
         self.surveys.insert(number, Survey { client, found });
     }
 
-    pub(crate) fn on_answers(&mut self, number: u64, answers: &Answers, cx: &mut Cx<'_>) {
+    fn on_answers(&mut self, number: u64, answers: &Answers, cx: &mut Cx<'_>) {
         let Some(Survey { client, mut found }) = self.surveys.remove(&number) else { return };
         for (name, answer) in answers {
             found.extend(read_answer(answer.as_deref()).into_iter().map(|exposure| (name.clone(), exposure)));
@@ -224,9 +224,8 @@ impl Security {
     }
 
     #[inline]
-    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
-        while input == Input::Tick
-            && self.deadline().is_some_and(|until| until <= cx.clock.now)
+    fn end_overdue_audits(&mut self, cx: &mut Cx<'_>) {
+        while self.deadline().is_some_and(|until| until <= cx.clock.now)
             && let Some((_, Audit { requester, mut found, .. })) = self.audits.pop_first()
         {
             let why = "the inspection of its files has timed out";
@@ -234,9 +233,23 @@ impl Security {
             self.deliver(requester, found, cx);
         }
     }
+}
+
+impl Part for Security {
+    type Peers<'a> = (&'a Sources, View<'a>);
 
     #[inline]
-    pub(crate) fn deadline(&self) -> Option<Instant> {
+    fn handle(&mut self, input: Input<'_>, (sources, view): Self::Peers<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Tick => self.end_overdue_audits(cx),
+            Input::Call(call, news) => self.on_call(call, news, sources, view, cx),
+            Input::Answers(number, answers) => self.on_answers(number, answers, cx),
+            _ => {}
+        }
+    }
+
+    #[inline]
+    fn deadline(&self) -> Option<Instant> {
         self.audits.values().next().map(|audit| audit.until)
     }
 }

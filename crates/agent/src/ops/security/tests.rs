@@ -96,7 +96,7 @@ fn disk_that_hangs_leaves_the_host_partly_examined() {
     security.audits.insert(0, Audit { requester: Requester::Peer(StreamId::dialed(1)), found, until });
 
     test.advance(AUDIT_DISK_TIME);
-    security.handle(Input::Tick, &mut test.cx());
+    security.end_overdue_audits(&mut test.cx());
     security.on_files(&InspectedFiles::default(), &mut test.cx());
 
     let Some(Effect::Command(_, Command::Say { body, .. })) = test.effects.pop_front() else {

@@ -22,6 +22,7 @@ use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
+use crate::cx::part::{Input, Part};
 use crate::cx::request::{RequestId, Response};
 use crate::features::duties::Listing;
 use crate::features::files::departed::may_return;
@@ -33,7 +34,6 @@ use crate::problems::host::{files, mounts};
 use crate::problems::reports::gathered::{self, Gathered};
 use crate::problems::reports::own::{self, can_report};
 use crate::problems::{cluster, connectivity};
-use crate::cx::part::Input;
 use crate::view::View;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -98,26 +98,6 @@ enum Waiting {
 }
 
 impl StatusCollector {
-    #[inline]
-    pub(crate) fn handle(&mut self, input: Input, doctor: &mut Doctor, view: View<'_>, cx: &mut Cx<'_>) {
-        if input == Input::Reload {
-            self.forget_overview();
-        }
-        if input == Input::Tick
-            && self.deadline().is_some()
-            && let Some(round) = self.round.take()
-        {
-            let stage = round.stage.decode(view, cx);
-            self.round = Some(Round { stage, ..round });
-            self.finish(doctor, view, cx);
-        }
-    }
-
-    #[inline]
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        matches!(self.round, Some(Round { stage: Stage::Decoding(_), .. })).then_some(Instant::ORIGIN)
-    }
-
     /// Serves `status`.
     pub(crate) fn on_status(
         &mut self,
@@ -213,7 +193,7 @@ impl StatusCollector {
     }
 
     /// Takes the answers of a fan-out: about one member, or else of the one round.
-    pub(crate) fn on_answers(
+    fn on_answers(
         &mut self,
         number: u64,
         answers: &Answers,
@@ -344,7 +324,7 @@ impl StatusCollector {
     }
 
     /// Sends another agent the report of this host, or the outages that it knows.
-    pub(crate) fn on_call(call: StreamId, news: &CallNews, view: View<'_>, cx: &mut Cx<'_>) {
+    fn on_call(call: StreamId, news: &CallNews, view: View<'_>, cx: &mut Cx<'_>) {
         let CallNews::Heard { body, .. } = news else { return };
         match PeerMessage::decode(body) {
             Some(PeerMessage::Report { has_details }) => {
@@ -360,6 +340,34 @@ impl StatusCollector {
             }
             _ => {}
         }
+    }
+
+    /// Decodes the next reports of the round, and ends it after the last.
+    fn continue_round(&mut self, doctor: &mut Doctor, view: View<'_>, cx: &mut Cx<'_>) {
+        let Some(round) = self.round.take() else { return };
+        let stage = round.stage.decode(view, cx);
+        self.round = Some(Round { stage, ..round });
+        self.finish(doctor, view, cx);
+    }
+}
+
+impl Part for StatusCollector {
+    type Peers<'a> = (&'a mut Doctor, View<'a>);
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, (doctor, view): Self::Peers<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Reload => self.forget_overview(),
+            Input::Tick if self.deadline().is_some() => self.continue_round(doctor, view, cx),
+            Input::Call(call, news) => Self::on_call(call, news, view, cx),
+            Input::Answers(number, answers) => self.on_answers(number, answers, doctor, view, cx),
+            _ => {}
+        }
+    }
+
+    #[inline]
+    fn deadline(&self) -> Option<Instant> {
+        matches!(self.round, Some(Round { stage: Stage::Decoding(_), .. })).then_some(Instant::ORIGIN)
     }
 }
 

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use crate::cx::Cx;
+use crate::monitor::sites::serving_member;
 use crate::problems::reports::gathered::Gathered;
 use crate::problems::sites::observations;
 use crate::view::View;
-use crate::monitor::sites::serving_member;
 use villein_core::text::Text;
 use villein_model::limits::SITE_HOSTS;
 use villein_model::report_details::{SiteRequest, SiteResult};

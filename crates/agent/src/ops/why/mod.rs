@@ -14,10 +14,11 @@ pub use self::service::service_problems;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
+use crate::cx::part::{Input, Part};
 use crate::cx::request::{RequestId, Response};
 use crate::problems::cluster::absence;
-use crate::view::View;
 use crate::records::journal::{Outlier, Trace};
+use crate::view::View;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::io::StreamId;
@@ -80,7 +81,7 @@ impl Why {
     }
 
     /// Answers the client whose fan-out has ended.
-    pub(crate) fn on_answers(&mut self, number: u64, answers: &Answers, view: View<'_>, cx: &mut Cx<'_>) {
+    fn on_answers(&mut self, number: u64, answers: &Answers, view: View<'_>, cx: &mut Cx<'_>) {
         if let Some((client, question)) = self.pending.remove(&number) {
             let mut account = question.account(answers, view, cx);
             account.traces.extend(drain::traces(&account.node, answers, view, cx));
@@ -109,7 +110,7 @@ impl Why {
     }
 
     /// Answers another agent.
-    pub(crate) fn on_call(call: StreamId, news: &CallNews, view: View<'_>, cx: &mut Cx<'_>) {
+    fn on_call(call: StreamId, news: &CallNews, view: View<'_>, cx: &mut Cx<'_>) {
         let CallNews::Heard { body, .. } = news else { return };
         let Some(PeerMessage::Recall { node }) = PeerMessage::decode(body) else { return };
         let now = cx.clock.now;
@@ -120,6 +121,19 @@ impl Why {
         let failures = u32::try_from(view.journal.failures(node, now)).unwrap_or(u32::MAX);
         let answer = Recalled { failures, traces: traces.collect() };
         cx.send(call, &PeerMessage::Recalled(answer));
+    }
+}
+
+impl Part for Why {
+    type Peers<'a> = View<'a>;
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, view: Self::Peers<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Call(call, news) => Self::on_call(call, news, view, cx),
+            Input::Answers(number, answers) => self.on_answers(number, answers, view, cx),
+            _ => {}
+        }
     }
 }
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use crate::cx::Cx;
 use crate::problems::reports::gathered::Gathered;
-use crate::view::View;
 use crate::records::history::InstanceChanges;
+use crate::view::View;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::Duration;

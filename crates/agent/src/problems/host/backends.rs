@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use crate::cx::Cx;
 use crate::features::files::Backend;
-use crate::view::View;
 use crate::monitor::backends::{Failure, is_expected};
+use crate::view::View;
 use villein_config::entry::file::Probing;
 use villein_core::text::Text;
 use villein_model::limits::{PROBLEM_BACKENDS, PROBLEM_NAMES};

@@ -11,7 +11,7 @@ use self::file::ReadersFile;
 use self::index::Index;
 use self::readers::Readers;
 use crate::cx::Cx;
-use crate::cx::part::Input;
+use crate::cx::part::{Input, Part};
 use villein_model::io::{FileContents, FileId};
 
 #[derive(Debug)]
@@ -26,21 +26,7 @@ impl Discovery {
         Discovery { index: Index::new(seed), readers: Readers::default(), file: ReadersFile::default() }
     }
 
-    #[inline]
-    pub(crate) fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
-        match input {
-            Input::Start => self.file.start(cx),
-            Input::Exit => self.sweep(cx),
-            _ => {}
-        }
-    }
-
-    pub(crate) fn on_file(
-        &mut self,
-        id: FileId,
-        result: &Result<Option<FileContents>, &str>,
-        cx: &mut Cx<'_>,
-    ) {
+    fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         self.file.on_file(id, result, &mut self.readers, cx);
     }
 
@@ -53,5 +39,19 @@ impl Discovery {
     pub(crate) fn sweep(&mut self, cx: &mut Cx<'_>) {
         self.readers.sweep(&self.index, cx.clock.now);
         self.file.flush(&self.readers, cx);
+    }
+}
+
+impl Part for Discovery {
+    type Peers<'a> = ();
+
+    #[inline]
+    fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
+        match input {
+            Input::Start => self.file.start(cx),
+            Input::Exit => self.sweep(cx),
+            Input::File(id, result) => self.on_file(id, result, cx),
+            _ => {}
+        }
     }
 }
