@@ -11,11 +11,12 @@ use super::state::GuardState;
 use super::{Action, Job, SECOND};
 use villein_config::guard::protocol::{GuardOrder, GuardSettings};
 use villein_config::guard::{CHECK_PREFIX, Nanos};
+use villein_core::backoff::Backoff;
+use villein_core::time::Duration;
 
 /// Back-off after a failure. It can be short, because a host that has just failed does not preempt: it only gets a lease
 /// that would have no holder.
-const BACKOFF_MIN: Nanos = SECOND;
-const BACKOFF_MAX: Nanos = 5 * SECOND;
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
 /// Time for which the work must have run before earlier failures are forgotten.
 pub(super) const PROBATION: Nanos = 30 * SECOND;
 /// Time for which a host that waits for the lease again still reports its last failure. Only another attempt could show more.
@@ -76,7 +77,7 @@ impl Candidacy {
     /// Records that the agent has refused a request. Returns the time after which this host asks again.
     pub(super) fn record_refusal(&mut self, why: String) -> Nanos {
         let failures = self.failures.get_or_insert_default();
-        let backoff = (BACKOFF_MIN << failures.count.min(20)).min(BACKOFF_MAX);
+        let backoff = BACKOFF.nth(failures.count).as_nanos() as Nanos;
         failures.count = failures.count.saturating_add(1);
         failures.last_reason = Some(why);
         failures.waiting_since = None;

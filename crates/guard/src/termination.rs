@@ -5,6 +5,8 @@
 
 use super::{Action, Job, SECOND};
 use villein_config::guard::Nanos;
+use villein_core::backoff::Backoff;
+use villein_core::time::Duration;
 use villein_rpc::response::Held;
 
 /// Interval at which SIGKILL is repeated while processes remain.
@@ -15,11 +17,10 @@ const UNKILLABLE_AFTER: Nanos = 10 * SECOND;
 const UNKILLABLE_INTERVAL: Nanos = SECOND;
 /// Time after which `-stop` no longer waits for what was killed.
 const STOP_DELAY_AFTER_KILL: Nanos = SECOND;
-/// Timeout of the first attempt of `-stop`. It doubles with each failure, because some commands need longer.
-const STOP_TIMEOUT: Nanos = 30 * SECOND;
+/// Timeout of the first attempt of `-stop`. It grows with each failure, because some commands need longer.
+const STOP_TIMEOUT: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_mins(512));
 /// Back-off between two attempts of `-stop`. It begins short, because the lease may be ending.
-const STOP_BACKOFF_MIN: Nanos = SECOND / 5;
-const STOP_BACKOFF_MAX: Nanos = 30 * SECOND;
+const STOP_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(30));
 
 /// The progress of stopping the processes of one lease.
 #[derive(Clone, Debug)]
@@ -92,7 +93,7 @@ impl Termination {
             self.stop = Stop::Satisfied;
             return Some(StopOutcome::Succeeded { taken });
         }
-        let backoff = (STOP_BACKOFF_MIN << self.failures.min(20)).min(STOP_BACKOFF_MAX);
+        let backoff = STOP_BACKOFF.nth(self.failures).as_nanos() as Nanos;
         self.retry_at = now + backoff;
         self.failures += 1;
         Some(if attempt.was_killed {
@@ -175,7 +176,7 @@ impl Termination {
         debug_assert!(self.attempt.is_none(), "`-stop` never runs twice at once");
         let retry_time = self.policy.retry_time.unwrap_or(Nanos::MAX);
         let give_up_at = *self.give_up_at.get_or_insert(now.saturating_add(retry_time));
-        let timeout = STOP_TIMEOUT << self.failures.min(10);
+        let timeout = STOP_TIMEOUT.nth(self.failures).as_nanos() as Nanos;
         let timeout_at = (now + timeout).min(give_up_at);
         self.attempt = Some(Attempt { started_at: now, timeout_at, was_killed: false });
         out.push(Action::Run(Job::Stop));

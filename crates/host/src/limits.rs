@@ -116,8 +116,8 @@ pub const EXIT_LINGER: Duration = Duration::from_secs(1);
 /// Time that an ending process waits for the disk: enough for a slow disk, and too short to hinder a restart.
 pub const EXIT_STORE: Duration = Duration::from_secs(10);
 
-/// First and longest pause after a failed accept, for instance when there are no free file descriptors.
-pub const ACCEPT_BACKOFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
+/// Shortest pause of a listener that cannot take a connection yet.
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(5);
 
 /// Children that run, or whose output a descendant still holds open. The agent starts one per handler.
 pub const CHILDREN: usize = 256;
@@ -298,9 +298,6 @@ pub const ADDRESS_SETTLED: Duration = Duration::from_millis(500);
 
 /// Longest wait for such a quiet period. On a busy container host it may never come.
 pub(crate) const ADDRESS_SETTLED_MAX: Duration = Duration::from_secs(2);
-
-/// Shortest and longest time for which a new route to the cluster must persist before the agent changes its address.
-pub(crate) const ROUTE_STABLE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
 
 /// Members of the snapshot whose routes are looked up. A few show the cluster's network.
 pub(crate) const ROUTED_MEMBERS: usize = 16;

@@ -19,13 +19,18 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, getpid, getppid, setpgid};
 use rustix::process::{PidfdFlags, pidfd_open, pidfd_send_signal};
 use villein_config::guard::LEASE_NAME;
+use villein_core::backoff::Backoff;
 use villein_core::election::LeaseNumber;
+use villein_core::time::Duration;
 use villein_host::os::priority;
 use villein_host::os::process::{self, Stat, stat};
 use villein_model::text::escape;
 use villein_rpc::system::os_words;
 
 use super::token_file::TokenFile;
+
+/// Interval for polling whether killed processes have exited.
+pub(super) const EXIT_POLL: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
 pub(super) const NUMBER: &str = "VILLEIN_LEASE_NUMBER";
 

@@ -11,7 +11,6 @@ use std::io::{self, PipeWriter, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
-use std::time::Duration;
 
 use nix::sys::prctl;
 use nix::sys::signal::{Signal, kill};
@@ -25,9 +24,6 @@ use villein_config::guard::{GUARD, GuardSpec, Nanos, ORDER};
 use super::signals::{Heard, Signals};
 use super::stderr::Stderr;
 use super::{children, guard};
-
-/// Minimum and maximum interval for polling whether killed processes have exited.
-const GONE: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
 
 /// Variable with the time at which the guard stops waiting, by the clock of leases. [`GuardSpec`] is frozen.
 pub(super) const WAIT_UNTIL: &str = "VILLEIN_GUARD_WAIT_UNTIL";
@@ -103,14 +99,13 @@ fn attend(guard: Pid, signals: &Signals, mut pipe: PipeWriter) -> WaitStatus {
 
 /// Kills what a killed guard has left.
 fn end_all_but(others: &[children::Found]) {
-    let [mut pause, longest] = GONE;
+    let mut backoff = children::EXIT_POLL;
     loop {
         let left = children::descendants(others);
         if left.is_empty() {
             return;
         }
         children::send_signal(&left, Signal::SIGKILL);
-        std::thread::sleep(pause);
-        pause = (pause * 2).min(longest);
+        std::thread::sleep(backoff.next_delay());
     }
 }

@@ -30,9 +30,6 @@ use villein_rpc::{Objects, Record};
 use super::children;
 use super::events::{EventSender, GuardEvent};
 
-/// Minimum and maximum interval for polling whether killed processes have exited.
-const GONE: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
-
 /// End of the names of files of guards that belong to no duty. Several may want the same lease.
 const OF_LOCK: &str = ".lock";
 
@@ -106,7 +103,7 @@ impl StateFile {
         drop(self.tasks);
         let begin = std::time::Instant::now();
         while !self.keeper.is_finished() && begin.elapsed() < patience {
-            thread::park_timeout(GONE[0]);
+            thread::park_timeout(children::EXIT_POLL.nth(0));
         }
     }
 }
@@ -294,15 +291,14 @@ fn read(mut file: &File) -> Option<Held> {
 
 /// Kills all processes that run under this lease, and waits until they are gone.
 fn end_rest(name: &[u8], number: u64) {
-    let [mut pause, longest] = GONE;
+    let mut backoff = children::EXIT_POLL;
     loop {
         let left = children::under_lease(OsStr::from_bytes(name), number);
         if left.is_empty() {
             return;
         }
         children::send_signal(&left, Signal::SIGKILL);
-        thread::park_timeout(pause);
-        pause = (pause * 2).min(longest);
+        thread::park_timeout(backoff.next_delay());
     }
 }
 

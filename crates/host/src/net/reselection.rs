@@ -4,10 +4,13 @@
 //! route that is at least as specific as the last one counts. Invariant: a route must persist for a time, which doubles
 //! with each move.
 
-use crate::limits;
 use crate::net::routes::PeerRoute;
 use std::net::IpAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+use villein_core::backoff::Backoff;
+
+/// Time for which a new route to the cluster must persist before the agent changes its address. It grows with each move.
+const ROUTE_STABLE: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(1));
 
 #[derive(Debug, Default)]
 pub(crate) struct Reselection {
@@ -39,8 +42,7 @@ impl Reselection {
         if first.length < self.length {
             return None;
         }
-        let (shortest, longest) = limits::ROUTE_STABLE;
-        let delay = shortest.saturating_mul(2_u32.saturating_pow(self.moves)).min(longest);
+        let delay = ROUTE_STABLE.nth(self.moves);
         let due = pending.filter(|(route, _)| route.from == first.from).map_or(now + delay, |(_, due)| due);
         if now < due {
             self.pending = Some((first, due));

@@ -227,7 +227,7 @@ impl<L: EventLoop> Links<L> {
             drop(links);
             // All places are taken by open connections. The agent closes one for each new connection that it hears of,
             // so a place becomes free soon.
-            L::sleep(limits::ACCEPT_BACKOFF.0).await;
+            L::sleep(limits::ACCEPT_PAUSE).await;
         }
     }
 

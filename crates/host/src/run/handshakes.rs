@@ -50,7 +50,7 @@ impl<L: EventLoop> Handshakes<L> {
     /// Starts a handshake as soon as there is room. Meanwhile, later clients wait in the kernel's backlog.
     pub(super) async fn begin(&mut self, conn: Conn, stream: TcpStream, from: SocketAddr) {
         while !make_room(&mut self.pending, limits::TLS_HANDSHAKES, Instant::now()) {
-            L::sleep(limits::ACCEPT_BACKOFF.0).await;
+            L::sleep(limits::ACCEPT_PAUSE).await;
         }
         let Some(links) = self.shared.links.upgrade() else { return };
 

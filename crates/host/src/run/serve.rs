@@ -33,11 +33,15 @@ use std::os::unix::net::UnixStream;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use villein_agent::api::consul::CONSUL_CONN;
+use villein_core::backoff::Backoff;
 use villein_core::mdns::Via;
 use villein_model::io::{Caller, Conn, Socket};
 use villein_rpc::system::os_words;
+
+/// Pause after a failed accept, for instance when there are no free file descriptors.
+const ACCEPT_BACKOFF: Backoff = Backoff::new(limits::ACCEPT_PAUSE, Duration::from_secs(1));
 
 /// Datagrams read, or connections accepted, in a row from one socket before other tasks run.
 const IN_A_ROW: usize = 64;
@@ -150,7 +154,7 @@ async fn read_datagrams<L: EventLoop>(role: Socket, socket: Rc<Datagrams>, watch
         is_woken = matches!(may_have_more, Ok(false));
         // An earlier datagram failed, or memory is short. The socket still works, so reading goes on after a pause.
         if may_have_more.is_err() || is_woken && L::readable(&watch).await.is_err() {
-            L::sleep(limits::ACCEPT_BACKOFF.0).await;
+            L::sleep(limits::ACCEPT_PAUSE).await;
         }
         // A flood of errors must yield too.
         in_a_row += count + 1;
@@ -177,23 +181,20 @@ async fn accept<L: EventLoop>(
     links: Weak<Links<L>>,
     inbox: Sender,
 ) {
-    let (shortest, longest) = limits::ACCEPT_BACKOFF;
-    let mut pause = shortest;
     let places = ConnectionSlots::new(most);
     let mut handshakes = tls.map(|server| Handshakes::new(server, most, links.clone(), inbox.clone()));
     let callers = (port == Port::Rpc).then(Callers::new);
     for number in numbers {
+        let mut backoff = ACCEPT_BACKOFF;
         let (stream, from) = loop {
             match accept_one::<L>(&listener, &watch).await {
                 Ok(accepted) => break accepted,
                 Err(error) => {
                     let _ = inbox.put(Arrival::AcceptFailed { port, why: os_words(&error) }).await;
-                    L::sleep(pause).await;
-                    pause = (pause * 2).min(longest);
+                    L::sleep(backoff.next_delay()).await;
                 }
             }
         };
-        pause = shortest;
         // The kernel knows the user of a client only while the client is there, so this comes first.
         let arrival = match &callers {
             Some(callers) => ConnArrival::Client { from, caller: callers.of(&stream, from) },

@@ -68,9 +68,5 @@ pub const ALERT_SPREAD_MAX: Duration = Duration::from_secs(10);
 /// Pause between two looks at who notifies while members change, and between two questions about a delivery.
 pub const ALERT_POLL: Duration = Duration::from_secs(1);
 
-/// Pause after a failed delivery. It doubles up to the second value.
-pub const ALERT_RETRY_FIRST: Duration = Duration::from_secs(2);
-pub const ALERT_RETRY_MAX: Duration = Duration::from_mins(5);
-
 /// Time limit of a handler that has none of its own.
 pub const ALERT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -207,9 +207,6 @@ pub const JOINS: usize = 64;
 /// With the default of 30 s this is every 5 to 10 minutes.
 pub const HEALING_PATIENCE: u32 = 20;
 
-/// Pause after the first attempt of `retry_join`. It doubles until `retry_interval` is over.
-pub const FIRST_RETRY: Duration = Duration::from_secs(1);
-
 /// Time after which the addresses in `retry_join` no longer wait for its names.
 pub const SLOW_LOOKUP: Duration = Duration::from_millis(500);
 
@@ -374,9 +371,6 @@ pub const LOADED_BUSY: Duration = Duration::from_millis(500);
 /// The longest pause between two questions during a wait.
 pub const LOADED_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The first pause before a program that does not run its file is asked again. It doubles up to [`FILE_LOOK`].
-pub const LOADED_AGAIN: Duration = Duration::from_secs(2);
-
 /// Revisions of a file whose members are remembered. A program that runs an older one delays every drain.
 pub const REVISIONS_KNOWN: usize = 4;
 
@@ -470,9 +464,6 @@ pub const CONFIG_INVALID_GRACE: Duration = Duration::from_mins(10);
 
 /// Characters of a redirect's target that a failed check shows.
 pub(crate) const REDIRECT_SHOWN: usize = 120;
-
-/// Pause before a file is tried again after a failure. Each pause is twice as long as the one before, up to the second.
-pub const FILE_PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 
 /// Members that cannot be in a file and are named in the log; the others are only counted.
 pub const LEFT_OUT_NAMED: usize = 5;
@@ -769,10 +760,6 @@ pub const OFFER_SILENCE: Duration = Duration::from_secs(150);
 
 /// Time for which a voter may be missing before the log warns, and the pause between two warnings.
 pub const VOTER_MISSING: (Duration, Duration) = (Duration::from_mins(1), Duration::from_hours(1));
-
-/// Shortest and longest pause before a duty that has ended by itself is offered again. Each pause is twice as long as
-/// the one before; after a run that was longer than the second, the first one counts again.
-pub const GUARD_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
 
 /// Interval between checks that the guard of an earlier agent is still running. It connects to the next agent within a tenth
 /// of a second.

@@ -47,9 +47,6 @@ pub const STORE_REQUESTS: usize = 64;
 /// time. In a small one, a host that has just joined may be the only one that can take a vote.
 pub const STORE_HOSTS_PAUSE: [Duration; 2] = [Duration::from_micros(250), Duration::from_millis(250)];
 
-/// First and longest pause of a host that looks for its voter list.
-pub const STORE_SEARCH: [Duration; 2] = [Duration::from_secs(1), Duration::from_mins(1)];
-
 /// Times that a host asks for the list even if it has no use for a store.
 pub const STORE_SEARCHES_MIN: u32 = 4;
 

@@ -12,6 +12,7 @@
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, JoinOutcome, JoinPurpose, ReplyTo};
 use villein_config::entry::join::Target;
+use villein_core::backoff::Backoff;
 use villein_core::command::Command;
 use villein_core::gotext;
 use villein_core::limits::{SEED, SEEDS};
@@ -19,7 +20,10 @@ use villein_core::note::Level;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
-use villein_model::limits::{BOOTSTRAP_DIALERS, FIRST_RETRY, HEALING_PATIENCE, SLOW_LOOKUP};
+use villein_model::limits::{BOOTSTRAP_DIALERS, HEALING_PATIENCE, SLOW_LOOKUP};
+
+/// Pause between the early attempts of `retry_join`, which end when `retry_interval` is over.
+const EARLY_BACKOFF: Backoff = Backoff::unbounded(Duration::from_secs(1));
 
 /// The seeds of one agent.
 #[derive(Debug)]
@@ -38,15 +42,14 @@ struct Retry {
     at: Option<Instant>,
     /// Time of the next [early](JoinPurpose::Early) attempt, and the pause after it.
     early: Option<Instant>,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl Retry {
     /// Plans an early attempt, if it comes before the next regular one.
     fn hurry(&mut self, now: Instant) {
-        let early = now + self.pause;
+        let early = now + self.backoff.next_delay();
         self.early = (self.attempts == 1 && self.at.is_some_and(|at| early < at)).then_some(early);
-        self.pause = self.pause.saturating_mul(2);
     }
 }
 
@@ -76,7 +79,7 @@ impl Seeds {
             let now = cx.clock.now;
             let are_mixed = (1..cx.settings.retry_join.len()).contains(&addresses(cx).count());
             let early = are_mixed.then_some(now + SLOW_LOOKUP);
-            self.retry = Some(Retry { attempts: 0, at: Some(now), early, pause: FIRST_RETRY });
+            self.retry = Some(Retry { attempts: 0, at: Some(now), early, backoff: EARLY_BACKOFF });
         }
         self.wait(cx);
         self.on_tick(cx);

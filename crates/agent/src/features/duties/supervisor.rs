@@ -17,14 +17,18 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use villein_config::entry::duty::DutyRule;
 use villein_config::guard::{guard_file, token_file};
+use villein_core::backoff::Backoff;
 use villein_core::gotext::duration;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus, Conn, Contents, FileContents, FileId, FileOp, Kill, Printed};
-use villein_model::limits::{GUARD_LOOK, GUARD_PAUSES, WRITABLE_RETRY};
+use villein_model::limits::{GUARD_LOOK, WRITABLE_RETRY};
 use villein_model::text::escape;
 use villein_rpc::response::LeaseRecord;
+
+/// Pause before a guard that has exited by itself is restarted. It is reset by a run that outlasts the longest pause.
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
 
 /// The duties that this host offers, and those whose guard still ends.
 #[derive(Debug, Default)]
@@ -56,7 +60,7 @@ struct Duty {
     is_clear: bool,
     /// Time of the next start, and the pause after another early end.
     next: Instant,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 #[derive(Debug)]
@@ -71,7 +75,7 @@ enum Guard {
 
 impl Duty {
     fn new(name: Text, mark: u64, rule: Option<DutyRule>, cx: &Cx<'_>) -> Duty {
-        let (is_offered, next, pause) = (rule.is_some(), cx.clock.now, GUARD_PAUSES.0);
+        let is_offered = rule.is_some();
         Duty {
             name,
             fingerprint: mark,
@@ -80,8 +84,8 @@ impl Duty {
             awaits_voters: false,
             guard: None,
             is_clear: false,
-            next,
-            pause,
+            next: cx.clock.now,
+            backoff: RESTART_BACKOFF,
         }
     }
 
@@ -324,16 +328,16 @@ impl Supervisor {
         let ended = format!("the guard of duty {name} ended with {}", how.as_deref().unwrap_or("success"));
         if !duty.is_clear {
             // Nobody extends its lease meanwhile.
-            duty.next = began + GUARD_PAUSES.0;
+            duty.next = began + RESTART_BACKOFF.nth(0);
             return cx.log(Level::Warn, "agent", &format!("{ended}; starting another to clean up after it"));
         }
-        if cx.clock.now.since(began) > GUARD_PAUSES.1 {
-            duty.pause = GUARD_PAUSES.0;
+        if cx.clock.now.since(began) > RESTART_BACKOFF.max() {
+            duty.backoff.reset();
         }
-        duty.next = cx.clock.now + duty.pause;
-        let text = format!("{ended}; restarting it in {}", duration(duty.pause));
+        let pause = duty.backoff.next_delay();
+        duty.next = cx.clock.now + pause;
+        let text = format!("{ended}; restarting it in {}", duration(pause));
         cx.log(Level::Warn, "agent", &text);
-        duty.pause = (duty.pause * 2).min(GUARD_PAUSES.1);
     }
 
     /// Names of the duties of which something may run.

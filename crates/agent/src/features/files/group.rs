@@ -21,11 +21,15 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use villein_config::entry::file::{FileRule, Probing};
 use villein_config::generation::Withdrawn;
+use villein_core::backoff::Backoff;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::contact::StaleReason;
-use villein_model::limits::{FILE_LOOK, LOADED_AGAIN};
+use villein_model::limits::FILE_LOOK;
 use xxhash_rust::xxh64::xxh64;
+
+/// Pause before a program that does not run its file is asked again. The usual interval limits it.
+const SHORT_LOOK: Backoff = Backoff::unbounded(Duration::from_secs(2));
 
 /// Files with the same `reload`, or one without.
 #[derive(Debug)]
@@ -44,7 +48,7 @@ pub(super) struct Group {
     /// Time at which the files are looked at, although no member has changed.
     look: Instant,
     /// The pause before that look while the program does not run its files.
-    short_look: Duration,
+    short_look: Backoff,
     /// The count of created files when its last update began.
     created_before: u64,
     is_host_stopping: bool,
@@ -100,7 +104,7 @@ impl Group {
             activity: Activity::Idle,
             requested: None,
             look: now + FILE_LOOK,
-            short_look: LOADED_AGAIN,
+            short_look: SHORT_LOOK,
             created_before: 0,
             is_host_stopping: false,
         }

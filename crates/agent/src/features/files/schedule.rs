@@ -4,8 +4,12 @@
 //! The first failure and the first drain count at once. Later changes wait for a quiet period, because hosts often fail
 //! together. Invariant: each change is followed by a round, after ten times `settle` at the latest.
 
+use villein_core::backoff::Backoff;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{FILE_PAUSES, SETTLE_MAX};
+use villein_model::limits::SETTLE_MAX;
+
+/// Pause before a file is tried again after a failure.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(5));
 
 /// Longest time between two rounds for which another host waits, whatever `settle` is: a shutdown waits for 15 s at most.
 const AWAITED_PAUSE: Duration = Duration::from_secs(1);
@@ -34,7 +38,7 @@ pub(super) struct Schedule {
     /// Beginning of the last round.
     began: Option<Instant>,
     /// Pause after the next failure.
-    pause: Duration,
+    backoff: Backoff,
     /// Whether the members or the configuration have changed since the last round began.
     has_news: bool,
 }
@@ -58,7 +62,7 @@ impl Schedule {
             due,
             struck: None,
             began: None,
-            pause: FILE_PAUSES.0,
+            backoff: RETRY_BACKOFF,
             has_news: true,
         }
     }
@@ -107,10 +111,9 @@ impl Schedule {
 
     /// Plans another attempt after a failure. Returns the pause before it.
     pub(super) fn retry(&mut self, now: Instant) -> Duration {
-        let pause = self.pause;
+        let pause = self.backoff.next_delay();
         let at = now + pause;
         self.due.get_or_insert(Due { at, latest: at, is_fixed: false });
-        self.pause = pause.saturating_mul(2).min(FILE_PAUSES.1);
         pause
     }
 
@@ -122,7 +125,7 @@ impl Schedule {
     }
 
     pub(super) fn succeed(&mut self) {
-        self.pause = FILE_PAUSES.0;
+        self.backoff.reset();
     }
 }
 

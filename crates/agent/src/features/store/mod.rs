@@ -45,6 +45,7 @@ use crate::cx::ids::FileOwner;
 use crate::cx::request::{KvAsk, KvClient, RequestId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use villein_core::backoff::Backoff;
 use villein_core::command::Reply;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
@@ -58,11 +59,17 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_model::encryption::Fault as ValueFault;
 use villein_model::io::{Conn, Contents, FileContents, FileId, FileOp};
-use villein_model::limits::{STORE_SEARCH, STORE_SEARCHES_MIN};
+use villein_model::limits::STORE_SEARCHES_MIN;
 use villein_model::shutdown::{Departure, Ending};
 use villein_model::text::escape;
 use villein_model::voters::Voters;
 use villein_rpc::voters::{ChangeVoters, MarginFor};
+
+/// Pause between two requests of a host that looks for its voter list.
+const SEARCH_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(1));
+
+/// Pause before a voter list that could not be read is read again.
+const READ_RETRY: Duration = Duration::from_secs(1);
 
 /// Inputs of [`Store`].
 pub(crate) enum Input<'a> {
@@ -152,7 +159,7 @@ struct FailedRead {
 #[derive(Clone, Copy, Debug)]
 struct Search {
     due: Instant,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 /// State of the store feature.
@@ -359,7 +366,7 @@ impl Store {
                 if self.unreadable.is_none() {
                     cx.log(Level::Err, "agent", &format!("cannot read the voter list, will retry: {why}"));
                 }
-                self.unreadable = Some(FailedRead { retry_at: cx.clock.now + STORE_SEARCH[0], reason: why });
+                self.unreadable = Some(FailedRead { retry_at: cx.clock.now + READ_RETRY, reason: why });
             }
             (None, Some(_)) => {
                 cx.faults.on_written(FailedFile::VoterList);
@@ -431,12 +438,12 @@ impl Store {
             .link
             .as_ref()
             .is_some_and(|link| link.list().is_none() && (has_use || is_new || !link.allows_static_list()));
-        let first = Search { due: cx.clock.now, pause: STORE_SEARCH[0] };
+        let first = Search { due: cx.clock.now, backoff: SEARCH_BACKOFF };
         self.search = (lacks_list && cx.node.others_live()).then(|| self.search.unwrap_or(first));
-        let Some(Search { pause, .. }) = self.search.filter(|search| search.due <= cx.clock.now) else {
+        let Some(search) = self.search.as_mut().filter(|search| search.due <= cx.clock.now) else {
             return;
         };
-        self.search = Some(Search { due: cx.clock.now + pause, pause: (pause * 2).min(STORE_SEARCH[1]) });
+        search.due = cx.clock.now + search.backoff.next_delay();
         self.searches = self.searches.saturating_add(1);
 
         let mut others = hosts(cx);

@@ -14,15 +14,16 @@ use crate::ops::status::StatusCollector;
 use crate::problems::causes::assessment::Assessment;
 use crate::problems::connectivity::may_be_partitioned;
 use crate::view::View;
+use villein_core::backoff::Backoff;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_model::alerts::{Alert, AlertId, Ledger, News, State};
 use villein_model::leaders::Table;
-use villein_model::limits::{
-    ALERT_PARTITION_ONSET, ALERT_POLL, ALERT_RETRY_FIRST, ALERT_RETRY_MAX, ALERT_SURVEY_MIN,
-    ALERT_SURVEY_PER_HOST,
-};
+use villein_model::limits::{ALERT_PARTITION_ONSET, ALERT_POLL, ALERT_SURVEY_MIN, ALERT_SURVEY_PER_HOST};
 use villein_model::problem::row::Scope;
+
+/// Pause after a failed delivery.
+const DELIVERY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(5));
 
 #[derive(Debug, Default)]
 pub(super) struct Watch {
@@ -213,7 +214,7 @@ impl Watch {
         let is_left =
             |news: &News| ledger.current(*news).is_some_and(|alert| alert.unsent & all_handlers(cx) != 0);
         if attempt.news.iter().any(is_left) {
-            self.retry_at = now + (ALERT_RETRY_FIRST * (1 << self.failures.min(16))).min(ALERT_RETRY_MAX);
+            self.retry_at = now + DELIVERY_BACKOFF.nth(self.failures);
             self.turn += 1;
             self.failures = self.failures.saturating_add(1);
         } else {

@@ -10,7 +10,7 @@ use crate::features::files::update::{
 };
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{FILE_LOOK, LOADED_AGAIN, PROGRAM_LOOK};
+use villein_model::limits::{FILE_LOOK, PROGRAM_LOOK};
 
 impl Group {
     /// What has failed is tried again after a pause.
@@ -200,12 +200,11 @@ impl Group {
         let usual = if self.program.sighting.is_some() { PROGRAM_LOOK } else { FILE_LOOK };
         let is_in_doubt = self.program.evidence().is_some_and(|(_, evidence)| *evidence != Evidence::Loaded);
         if !is_in_doubt || purpose != Purpose::Look {
-            self.short_look = LOADED_AGAIN;
+            self.short_look.reset();
         }
 
         if is_in_doubt {
-            self.look = now + self.short_look;
-            self.short_look = (self.short_look * 2).min(usual);
+            self.look = now + self.short_look.next_delay().min(usual);
         } else {
             self.look = now + usual;
         }
