@@ -1,19 +1,20 @@
-//! Schedules a guard's checks, one at a time, and turns their results into verdicts. The command `standby` is scheduled like
+//! Runs a guard's checks, one at a time, and gives their results to their [`Monitor`]s. The command `standby` is scheduled like
 //! a check that ends with its first success.
 //!
-//! What a verdict means for the lease is not its concern. Invariant: the result of a cancelled check never counts.
+//! What a status means for the lease is not its concern. Invariant: the result of a cancelled check never counts.
 
 use super::{Action, Job, SECOND};
 use std::fmt;
 use villein_config::entry::check::{CheckTarget, NOT_FOUND_STATUS, http_path_hint, resembles_http_path};
 use villein_config::guard::Nanos;
 use villein_config::guard::protocol::{CheckMethod, GuardSettings};
+use villein_core::time::{Duration, Instant};
 use villein_model::io::tls::Validity;
-use villein_model::limits::CHECK_FIRST_RETRY;
+use villein_model::monitor::{Monitor, Policy, Retry, Status};
 
 /// Timeout of `standby`, and the interval at which it is retried.
 const STANDBY_TIMEOUT: Nanos = 30 * SECOND;
-const STANDBY_RETRY: Nanos = 2 * SECOND;
+const STANDBY_RETRY: Duration = Duration::from_secs(2);
 
 /// Which of a duty's checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +39,34 @@ impl CheckKind {
     fn timeout(self, settings: &GuardSettings) -> Nanos {
         if self == CheckKind::Standby { STANDBY_TIMEOUT } else { settings.timeout }
     }
+
+    /// The thresholds and the intervals for the next result of a check that has this status.
+    fn policy(self, status: Status, settings: &GuardSettings) -> Policy {
+        if self == CheckKind::Standby {
+            return Policy { interval: STANDBY_RETRY, failures: 1, successes: 1, retry: Retry::Regular };
+        }
+
+        // The first result decides alone.
+        let is_first = status == Status::Unknown;
+        Policy {
+            interval: Duration::from_nanos(settings.every),
+            failures: if is_first { 1 } else { settings.failures },
+            successes: if is_first { 1 } else { settings.successes },
+            // `villein lock` keeps the interval that it was given.
+            retry: if is_duty(settings) { Retry::BackoffAtStartup } else { Retry::Regular },
+        }
+    }
+
+    /// Recognises a command that was meant as an HTTP path. Neither `standby` nor `villein lock` takes a URL.
+    fn explain(self, failure: CheckFailure, settings: &GuardSettings) -> CheckFailure {
+        let takes_url = self != CheckKind::Standby && is_duty(settings);
+        let is_path =
+            matches!(self.method(settings), Some(CheckMethod::Command(line)) if resembles_http_path(line));
+        match failure {
+            CheckFailure::Status(NOT_FOUND_STATUS) if takes_url && is_path => CheckFailure::MissingPath,
+            failure => failure,
+        }
+    }
 }
 
 /// The state of the checks that apply now.
@@ -49,28 +78,12 @@ pub(super) struct Checks {
 
 #[derive(Clone, Debug, Default)]
 struct Check {
-    due: Nanos,
-    /// `None` until the first result, which decides alone.
-    verdict: Option<Result<(), CheckFailure>>,
-    /// Consecutive results that contradict the verdict.
-    contrary: u32,
-    /// The shortened interval after its next failure; `None` once it has passed.
-    retry: Option<Nanos>,
-    /// Runs that have passed since the last failure. Unlike the verdict, this tolerates none.
+    monitor: Monitor,
+    last_failure: Option<CheckFailure>,
+    /// Runs that have passed since the last failure, and since the settings have changed. Unlike the status, this tolerates no failure.
     passes: u32,
     /// The certificate that it has seen last. It is forgotten when the check fails without seeing one.
     certificate: Option<Validity>,
-}
-
-impl Check {
-    /// Repeats a check that has never passed early, because its service may just be starting.
-    fn back_off(&mut self, started_at: Nanos) {
-        // Extra runs must not use up the failures that a leader is allowed.
-        if let (Some(pause), Some(Err(_))) = (self.retry, &self.verdict) {
-            self.due = self.due.min(started_at.saturating_add(pause));
-            self.retry = Some(pause.saturating_mul(2));
-        }
-    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -97,34 +110,34 @@ impl Checks {
     /// Schedules a check for `due`, unless it is enabled already. One that is enabled while the work runs counts as passing
     /// until it has failed often enough.
     pub(super) fn enable(&mut self, kind: CheckKind, due: Nanos, is_working: bool) {
-        let verdict = if is_working { Some(Ok(())) } else { None };
-        let retry = Some(CHECK_FIRST_RETRY.as_nanos() as Nanos);
-        self.by_kind[kind as usize].get_or_insert(Check { due, verdict, retry, ..Check::default() });
+        let status = if is_working { Status::Passing } else { Status::Unknown };
+        let monitor = Monitor::new(status, Instant::from_nanos(due));
+        self.by_kind[kind as usize].get_or_insert(Check { monitor, ..Check::default() });
     }
 
-    /// Forgets a check and its verdict.
+    /// Forgets a check and its status.
     pub(super) fn disable(&mut self, kind: CheckKind) {
         self.by_kind[kind as usize] = None;
     }
 
-    /// Runs the checks again now, because their settings have changed. Their verdicts stay.
+    /// Runs the checks again now, because their settings have changed. Each keeps its status.
     pub(super) fn restart(&mut self, out: &mut Vec<Action>) {
         self.cancel(out);
-        for check in self.by_kind.iter_mut().flatten().filter(|check| check.due != Nanos::MAX) {
-            check.due = 0;
+        for check in self.by_kind.iter_mut().flatten().filter(|check| check.monitor.due() != Instant::NEVER) {
+            check.monitor.run_at(Instant::ORIGIN);
+            check.monitor.reset_backoff();
             check.passes = 0;
             check.certificate = None;
-            check.retry = check.retry.and(Some(CHECK_FIRST_RETRY.as_nanos() as Nanos));
         }
     }
 
     /// Whether `check` has had no result yet.
     pub(super) fn is_pending(&self) -> bool {
-        self.by_kind[CheckKind::Host as usize].as_ref().is_some_and(|check| check.verdict.is_none())
+        self.status(CheckKind::Host) == Some(Status::Unknown)
     }
 
     pub(super) fn has_passed(&self, kind: CheckKind) -> bool {
-        self.by_kind[kind as usize].as_ref().is_some_and(|check| check.verdict == Some(Ok(())))
+        self.status(kind) == Some(Status::Passing)
     }
 
     /// The runs of `check` that have passed since its last failure.
@@ -141,7 +154,7 @@ impl Checks {
     pub(super) fn on_certificate(&mut self, seen: Option<Validity>) {
         let Some(run) = self.running.filter(|run| run.killed.is_none()) else { return };
         if let Some(check) = &mut self.by_kind[run.kind as usize]
-            && (seen.is_some() || matches!(check.verdict, Some(Err(_))))
+            && (seen.is_some() || check.monitor.is_failing())
         {
             check.certificate = seen;
         }
@@ -152,7 +165,8 @@ impl Checks {
     }
 
     pub(super) fn failure(&self, kind: CheckKind) -> Option<&CheckFailure> {
-        self.by_kind[kind as usize].as_ref()?.verdict.as_ref()?.as_ref().err()
+        let check = self.by_kind[kind as usize].as_ref()?;
+        if check.monitor.is_failing() { check.last_failure.as_ref() } else { None }
     }
 
     /// The method and the timeout of the check that runs.
@@ -207,36 +221,17 @@ impl Checks {
             Some(Killed::TimedOut) => Err(CheckFailure::TimedOut),
             None => result,
         };
-        if kind == CheckKind::Standby {
-            check.due = if result.is_ok() { Nanos::MAX } else { started_at + STANDBY_RETRY };
-            check.verdict = Some(result);
-            return Some(kind);
-        }
 
-        // `villein lock` takes no URL, and keeps the interval that it was given.
-        let is_duty = settings.fingerprint != 0;
-        let is_path =
-            matches!(kind.method(settings), Some(CheckMethod::Command(line)) if resembles_http_path(line));
-        let result = match result {
-            Err(CheckFailure::Status(NOT_FOUND_STATUS)) if is_duty && is_path => {
-                Err(CheckFailure::MissingPath)
+        let policy = kind.policy(check.monitor.status(), settings);
+        check.monitor.on_run(Instant::from_nanos(started_at), result.is_ok(), &policy);
+        match result {
+            Ok(()) if kind == CheckKind::Standby => check.monitor.run_at(Instant::NEVER),
+            Ok(()) => check.passes = check.passes.saturating_add(1),
+            Err(failure) => {
+                check.passes = 0;
+                check.last_failure = Some(kind.explain(failure, settings));
             }
-            result => result,
-        };
-        if result.is_ok() || !is_duty {
-            check.retry = None;
         }
-
-        check.passes = if result.is_ok() { check.passes.saturating_add(1) } else { 0 };
-        check.due = started_at + settings.every;
-        let is_contrary = check.verdict.as_ref().is_some_and(|verdict| verdict.is_ok() != result.is_ok());
-        check.contrary += 1;
-        let threshold = if result.is_ok() { settings.successes } else { settings.failures };
-        if !is_contrary || check.contrary >= threshold {
-            check.verdict = Some(result);
-            check.contrary = 0;
-        }
-        check.back_off(started_at);
         Some(kind)
     }
 
@@ -249,14 +244,23 @@ impl Checks {
         }
     }
 
+    fn status(&self, kind: CheckKind) -> Option<Status> {
+        Some(self.by_kind[kind as usize].as_ref()?.monitor.status())
+    }
+
     fn next(&self) -> Option<NextCheck> {
-        let next_of =
-            |kind: CheckKind| Some(NextCheck { due: self.by_kind[kind as usize].as_ref()?.due, kind });
+        let next_of = |kind: CheckKind| {
+            Some(NextCheck { due: self.by_kind[kind as usize].as_ref()?.monitor.due().as_nanos(), kind })
+        };
         [CheckKind::Host, CheckKind::Leader, CheckKind::Standby]
             .into_iter()
             .filter_map(next_of)
             .min_by_key(|next| next.due)
     }
+}
+
+fn is_duty(settings: &GuardSettings) -> bool {
+    settings.fingerprint != 0
 }
 
 /// How a check has failed. It is displayed without its subject.

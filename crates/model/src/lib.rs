@@ -26,6 +26,7 @@ pub mod leaders;
 pub mod limits;
 pub mod marker;
 pub mod moment;
+pub mod monitor;
 pub mod mysql;
 pub mod network;
 pub mod out_of_service;

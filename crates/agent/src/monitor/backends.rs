@@ -14,14 +14,30 @@ use crate::features::health::Trial;
 use villein_config::entry::check::{CheckRule, CheckTarget, Method, Url};
 use villein_config::entry::file::Probing;
 use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus, ProbeError};
-use villein_model::limits::{
-    BACKEND_FAILURES, BACKEND_INTERVAL, BACKEND_PAUSE, BACKEND_PROBES, BACKEND_RECHECK, BACKEND_RETRY,
-    BACKEND_TIMEOUT,
-};
+use villein_model::monitor::{Monitor, Policy, Retry, Transition};
 use villein_model::mysql;
 use villein_model::text::escape;
+
+const POLICY: Policy = Policy {
+    // With the retries, a failure is reported within 70 s.
+    interval: Duration::from_secs(55),
+    // The retries outlast the detection of a failed host, and a quick restart of a backend.
+    failures: 4,
+    successes: 1,
+    // A backend that has a warning is still probed often, so that a repair shows soon.
+    retry: Retry::Fixed { tolerated: Duration::from_secs(4), failing: Duration::from_secs(10) },
+};
+
+/// Time that a connection may take. It covers one lost SYN.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Shortest time between any two connections. With more than 550 backends, each gets its turn less often.
+const CONNECT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Connections at a time. Each takes a place among the children.
+const CONNECTIONS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
 pub(crate) struct Backends {
@@ -41,6 +57,7 @@ pub(crate) struct Backends {
 
 #[derive(Debug, Default)]
 struct State {
+    monitor: Monitor,
     failure: Option<Failure>,
     is_banned: bool,
     /// Whether a file asks for it to be probed again after a success.
@@ -52,7 +69,6 @@ struct State {
 /// The failures since the last success.
 #[derive(Debug)]
 pub(crate) struct Failure {
-    count: u32,
     pub(crate) since: Instant,
     pub(crate) why: String,
 }
@@ -72,7 +88,8 @@ impl Backends {
 
     /// The backends that should answer, and have failed all retries.
     pub(crate) fn unreachable(&self, cx: &Cx<'_>) -> BTreeMap<&Backend, &Failure> {
-        let failing = self.all.iter().filter(|(backend, state)| state.is_down() && is_expected(backend, cx));
+        let failing =
+            self.all.iter().filter(|(backend, state)| state.monitor.is_failing() && is_expected(backend, cx));
         failing.filter_map(|(backend, state)| Some((backend, state.failure.as_ref()?))).collect()
     }
 
@@ -108,18 +125,18 @@ impl Backends {
 
     fn start_next(&mut self, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
-        while self.paused_until <= now && self.running.len() < BACKEND_PROBES {
+        while self.paused_until <= now && self.running.len() < CONNECTIONS_MAX {
             let Some(backend) = self.take_due(now) else { return };
             if !is_expected(&backend, cx) {
                 let state = self.all.get_mut(&backend).expect("a queued backend is listed");
                 *state = State { is_repeated: state.is_repeated, ..State::default() };
-                self.queue.insert((now + BACKEND_INTERVAL, backend));
+                self.queue.insert((now + POLICY.interval, backend));
                 continue;
             }
 
             let trial = Trial::start(ChildOwner::Backends, rule_for(&backend), Vec::new(), cx);
             self.running.push(Attempt { backend, began: now, trial });
-            self.paused_until = now + BACKEND_PAUSE;
+            self.paused_until = now + CONNECT_PAUSE;
         }
     }
 
@@ -148,21 +165,21 @@ impl Backends {
         let Attempt { backend, began, .. } = attempt;
         let Some(state) = self.all.get_mut(&backend) else { return };
 
-        let was_down = state.is_down();
         state.is_banned = is_ban;
-        state.failure = result.err().map(|why| match state.failure.take() {
-            Some(earlier) => Failure { count: earlier.count.saturating_add(1), since: earlier.since, why },
-            None => Failure { count: 1, since: began, why },
-        });
-        if state.is_down() != was_down {
+        let transition = state.monitor.on_run(began, result.is_ok(), &POLICY);
+        let since = state.monitor.history().failing_since();
+        state.failure = since.zip(result.err()).map(|(since, why)| Failure { since, why });
+        if transition != Transition::None {
             log(&backend, state.failure.as_ref(), cx);
         }
 
-        match &state.failure {
-            None if !state.is_repeated => state.is_done = true,
-            None => _ = self.queue.insert((began + BACKEND_INTERVAL, backend)),
-            Some(_) if state.is_down() => _ = self.queue.insert((began + BACKEND_RECHECK, backend)),
-            Some(_) => _ = self.retries.insert((began + BACKEND_RETRY, backend)),
+        let has_failed = state.failure.is_some();
+        if has_failed && !state.monitor.is_failing() {
+            self.retries.insert((state.monitor.due(), backend));
+        } else if has_failed || state.is_repeated {
+            self.queue.insert((state.monitor.due(), backend));
+        } else {
+            state.is_done = true;
         }
     }
 
@@ -177,7 +194,7 @@ impl Backends {
 
         let firsts = [&self.retries, &self.queue].into_iter().filter_map(|queue| queue.first());
         let next = firsts.map(|(due, _)| self.paused_until.max(*due)).min();
-        let has_room = self.running.len() < BACKEND_PROBES;
+        let has_room = self.running.len() < CONNECTIONS_MAX;
         let timeouts = self.running.iter().filter_map(|attempt| attempt.trial.deadline());
         self.due = timeouts.chain(next.filter(|_| has_room)).min();
     }
@@ -212,12 +229,6 @@ impl Part for Backends {
     }
 }
 
-impl State {
-    fn is_down(&self) -> bool {
-        self.failure.as_ref().is_some_and(|failure| failure.count >= BACKEND_FAILURES)
-    }
-}
-
 /// Whether a failure to connect would be news. A backend that is unhealthy, drained or on a failed host has its own report.
 pub(crate) fn is_expected(backend: &Backend, cx: &Cx<'_>) -> bool {
     // No network lies before this host's own address. A host without its cluster has probably lost its own network.
@@ -236,7 +247,7 @@ fn rule_for(backend: &Backend) -> CheckRule {
     let rule = CheckRule::new(CheckTarget::Host, String::new(), method, [None; 4]);
     CheckRule {
         address: Some(backend.addr.ip()),
-        timeout: BACKEND_TIMEOUT,
+        timeout: CONNECT_TIMEOUT,
         ..rule.expect("the defaults of a check are valid")
     }
 }

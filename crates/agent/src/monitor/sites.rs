@@ -19,7 +19,8 @@ use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_model::io::tls::Validity;
 use villein_model::io::{ChildId, ChildStatus, ProbeError};
-use villein_model::limits::{CHECK_FLAPPING, SITE_HOSTS};
+use villein_model::limits::SITE_HOSTS;
+use villein_model::monitor::{Monitor, Policy, Retry, Status, Transition};
 use villein_model::out_of_service;
 use villein_model::presence::Presence;
 use villein_model::text::escape;
@@ -47,13 +48,9 @@ pub(crate) struct Site {
 #[derive(Debug, Default)]
 struct Target {
     running: Option<Trial>,
-    /// Failures since the last success.
-    failures: u32,
-    has_passed: bool,
-    /// A bit for each recent run, the latest lowest. It is set if the run failed right after a success.
-    onsets: u64,
-    /// The beginning of the latest failures, and the last error.
-    last_failure: Option<(Instant, ProbeError)>,
+    /// Counts the results. The rounds of the site decide when the request is sent.
+    monitor: Monitor,
+    last_error: Option<ProbeError>,
     certificate: Option<Validity>,
 }
 
@@ -92,7 +89,7 @@ impl Sites {
 
     /// Whether the last request of a site check to this host has succeeded.
     pub(crate) fn answer_here(&self) -> bool {
-        self.all.iter().any(|site| site.own.has_passed && site.own.failures == 0)
+        self.all.iter().any(|site| site.own.monitor.history().successes() > 0)
     }
 
     /// The certificate of each site, by its name. A host whose certificate expires earlier follows as `SITE:HOST`.
@@ -171,13 +168,12 @@ impl Site {
 
     /// `None` until there is a result.
     pub(crate) fn verdict(&self) -> Option<Verdict<'_>> {
-        self.address.verdict(&self.check.rule)
+        self.address.verdict()
     }
 
     /// The hosts of its duty that are expected to serve, and have a result.
     pub(crate) fn host_verdicts(&self, cx: &Cx<'_>) -> Vec<(Member, Verdict<'_>)> {
-        let verdicts =
-            self.hosts.iter().filter_map(|(host, target)| Some((host, target.verdict(&self.check.rule)?)));
+        let verdicts = self.hosts.iter().filter_map(|(host, target)| Some((host, target.verdict()?)));
         verdicts.filter_map(|(host, verdict)| Some((serving_member(host, cx)?, verdict))).collect()
     }
 
@@ -237,10 +233,8 @@ impl Site {
             let Some(result) = target.running.as_mut().and_then(|trial| result_of(trial, cx)) else {
                 continue;
             };
-            let was_down = target.is_down(rule);
-            target.count(result, rule, cx.clock.now);
-            if target.is_down(rule) != was_down {
-                log(&rule.name, host, target.verdict(rule), cx);
+            if target.count(result, rule, cx.clock.now) != Transition::None {
+                log(&rule.name, host, target.verdict(), cx);
             }
         }
     }
@@ -259,40 +253,32 @@ impl Target {
         self.running = Some(Trial::start(ChildOwner::Sites, rule, Vec::new(), cx));
     }
 
-    fn count(&mut self, result: Result<(), ProbeError>, rule: &CheckRule, now: Instant) {
+    fn count(&mut self, result: Result<(), ProbeError>, rule: &CheckRule, now: Instant) -> Transition {
         let seen = self.running.take().and_then(|trial| trial.certificate());
-        if seen.is_some() || self.is_down(rule) {
+        if seen.is_some() || self.monitor.is_failing() {
             self.certificate = seen;
         }
 
-        self.onsets = self.onsets << 1 | u64::from(result.is_err() && self.failures == 0 && self.has_passed);
-        match result {
-            Ok(()) => {
-                self.failures = 0;
-                self.has_passed = true;
-            }
-            Err(why) => {
-                let since = match &self.last_failure {
-                    Some((since, _)) if self.failures > 0 => *since,
-                    _ => now,
-                };
-                self.failures = self.failures.saturating_add(1);
-                self.last_failure = Some((since, why));
-            }
+        let policy =
+            Policy { interval: rule.every, failures: rule.failures, successes: 1, retry: Retry::Regular };
+        let transition = self.monitor.on_run(now, result.is_ok(), &policy);
+        if let Err(why) = result {
+            self.last_error = Some(why);
         }
+        transition
     }
 
-    fn is_down(&self, rule: &CheckRule) -> bool {
-        self.failures >= rule.failures
-    }
-
-    fn verdict(&self, rule: &CheckRule) -> Option<Verdict<'_>> {
-        let (onsets, runs) = CHECK_FLAPPING;
-        let is_intermittent = (self.onsets & ((1 << runs) - 1)).count_ones() >= onsets;
-        match &self.last_failure {
-            Some((since, why)) if self.is_down(rule) => Some(Verdict::Down { since: *since, why }),
-            Some((_, why)) if is_intermittent => Some(Verdict::Intermittent { why }),
-            _ => self.has_passed.then_some(Verdict::Up),
+    fn verdict(&self) -> Option<Verdict<'_>> {
+        let history = self.monitor.history();
+        match self.monitor.status() {
+            Status::Unknown => None,
+            Status::Failing => {
+                Some(Verdict::Down { since: history.failing_since()?, why: self.last_error.as_ref()? })
+            }
+            Status::Passing if history.is_flapping() => {
+                Some(Verdict::Intermittent { why: self.last_error.as_ref()? })
+            }
+            Status::Passing => Some(Verdict::Up),
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::view::View;
 use villein_config::entry::check::Method;
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_model::limits::CHECK_FLAPPING;
+use villein_model::monitor::{FLAPPING_ONSETS, FLAPPING_RUNS};
 use villein_model::problem::{Age, Code, Dependency, Placed, Problem, Severity, listed};
 use villein_model::remedy::{self, Remedy};
 use villein_model::report_details::{SiteRequest, SiteResult};
@@ -93,8 +93,9 @@ fn failure(code: Code, place: &str, verdict: Verdict<'_>, remedy: Remedy, cx: &C
     match verdict {
         Verdict::Up => None,
         Verdict::Intermittent { why } => {
-            let (onsets, runs) = CHECK_FLAPPING;
-            let why = format!("at least {onsets} of the last {runs} requests from {own} failed: {why}");
+            let why = format!(
+                "at least {FLAPPING_ONSETS} of the last {FLAPPING_RUNS} requests from {own} failed: {why}"
+            );
             Some(Problem::new(code, &format!("failing intermittently {place}"), remedy).because(&why))
         }
         Verdict::Down { since, why } => {

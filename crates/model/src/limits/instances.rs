@@ -33,9 +33,6 @@ pub const INSTANCE_PAUSE: Duration = Duration::from_secs(1);
 /// Such checks that run at once. If they all hang, handlers and the checks of the configuration still find room.
 pub const INSTANCE_CHECKS: usize = 64;
 
-/// First pause before a check that has never passed is repeated. It doubles, so a long interval costs only a few runs.
-pub const CHECK_FIRST_RETRY: Duration = Duration::from_secs(1);
-
 /// Changed instances and hosts that the log names when a file is written. More would not fit a line.
 pub const FILE_CAUSES_NAMED: usize = 3;
 

@@ -2,7 +2,6 @@
 
 mod alerts;
 mod allowances;
-mod backends;
 mod consul;
 mod dns;
 mod drain;
@@ -18,7 +17,6 @@ mod store;
 
 pub use self::alerts::*;
 pub use self::allowances::*;
-pub use self::backends::*;
 pub use self::consul::*;
 pub use self::dns::*;
 pub use self::drain::*;
@@ -491,10 +489,6 @@ pub const CHECK_OVERLAP_SHARE: u32 = 4;
 
 /// The phases of checks are multiples of this, so that hundreds of checks share their wake-ups.
 pub const CHECK_PHASE_STEP: Duration = Duration::from_millis(20);
-
-/// A check flaps if it has begun to fail so often within so many runs, which is five minutes at the default interval.
-/// Two restarts of a service in a row stay below that.
-pub const CHECK_FLAPPING: (u32, u32) = (3, 30);
 
 /// Intervals of its check for which an instance of a job may fail while another passes. Hosts that test the same fact at
 /// different moments disagree for less than one.

@@ -1,12 +1,11 @@
-//! One check, of this host or of a service: when it runs, and what its results add up to.
+//! One check, of this host or of a service: its runs, and the policy by which its [`Monitor`] schedules and counts them.
 //!
 //! A check fails after several failures in a row, so that a single slow answer does no harm. It recovers after the
 //! configured number of successes in a row. Before its first success one failure is enough: the service has not
-//! started yet, and [`Retries`] notice soon when it has. Invariant: one run at a time.
+//! started yet, and extra runs notice soon when it has. Invariant: one run at a time.
 
 use super::listeners::Listeners;
 use super::probe::{Run, is_http_path};
-use super::retries::Retries;
 use super::spread::{Contention, Slot};
 use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
@@ -17,9 +16,8 @@ use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::tls::Validity;
 use villein_model::io::{ChildId, ChildStatus, Clock, http_response};
-use villein_model::limits::{
-    CHECK_AWAITED, CHECK_FLAPPING, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE, UNVERIFIED_CHECK,
-};
+use villein_model::limits::{CHECK_AWAITED, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE, UNVERIFIED_CHECK};
+use villein_model::monitor::{self, Monitor, Policy, Retry, Transition};
 use villein_model::mysql;
 use villein_model::service::check_state::{CheckState, Schedule, Status};
 use villein_model::service::consul_check::Heartbeat;
@@ -29,25 +27,13 @@ use villein_model::text::escape;
 #[derive(Debug)]
 pub(super) struct Check {
     pub(super) rule: CheckRule,
-    /// Time of the next regular run.
-    next: Instant,
+    monitor: Monitor,
     /// Set once the host has several checks.
     pub(super) slot: Option<Slot>,
     /// Whether its first run since its creation or a reset has got a time.
     is_placed: bool,
     pub(super) contention: Contention,
-    retries: Retries,
     running: Option<Run>,
-    /// When the latest run began, if it was an extra one.
-    retried_at: Option<Instant>,
-    /// Failures since the last success.
-    failures: u32,
-    /// Successes since the last failure.
-    successes: u32,
-    /// A bit for each recent run, the latest lowest. It is set if the run failed right after a success.
-    onsets: u64,
-    has_succeeded: bool,
-    pub(super) is_failing: bool,
     /// Whether the host or service stays out of service until the check has passed.
     pub(super) is_pending: bool,
     /// Whether the current run began too early to count for that.
@@ -110,18 +96,11 @@ impl Check {
     pub(super) fn new(rule: CheckRule, now: Instant) -> Check {
         Check {
             rule,
-            next: now,
+            monitor: Monitor::new(monitor::Status::Unknown, now),
             slot: None,
             is_placed: false,
             contention: Contention::default(),
-            retries: Retries::NEW,
             running: None,
-            retried_at: None,
-            failures: 0,
-            successes: 0,
-            onsets: 0,
-            has_succeeded: false,
-            is_failing: false,
             is_pending: false,
             is_outdated: false,
             is_inherited: false,
@@ -146,18 +125,25 @@ impl Check {
         } else {
             Some(false)
         };
-        let (has_succeeded, is_failing) = (was_failing == Some(false), was_failing == Some(true));
-        let (is_pending, is_inherited) = (was_failing.is_none(), has_succeeded);
+        let status = match was_failing {
+            None => monitor::Status::Unknown,
+            Some(false) => monitor::Status::Passing,
+            Some(true) => monitor::Status::Failing,
+        };
         let warm_until = if rule.warms_up { now + INSTANCE_WARM_UP } else { Instant::ORIGIN };
         Check {
-            has_succeeded,
-            is_failing,
-            is_pending,
-            is_inherited,
+            monitor: Monitor::new(status, now),
+            is_pending: status == monitor::Status::Unknown,
+            is_inherited: status == monitor::Status::Passing,
             is_presumed,
             warm_until,
             ..Check::new(rule, now)
         }
+    }
+
+    /// A check that fails until it has passed.
+    pub(super) fn failing(rule: CheckRule, now: Instant) -> Check {
+        Check { monitor: Monitor::new(monitor::Status::Failing, now), ..Check::new(rule, now) }
     }
 
     /// Begins anew, for an instance of which nothing is known.
@@ -188,14 +174,19 @@ impl Check {
 
     pub(super) fn set_unverified(&mut self, is_unverified: bool, now: Instant) {
         if is_unverified != self.unverified_since.is_some() {
-            (self.unverified_since, self.next) = (is_unverified.then_some(now), now);
+            self.unverified_since = is_unverified.then_some(now);
+            self.monitor.run_at(now);
             self.contention.end_delay();
         }
     }
 
+    pub(super) fn is_failing(&self) -> bool {
+        self.monitor.is_failing()
+    }
+
     pub(super) fn status(&self) -> Status {
         match self.rule.method {
-            _ if self.is_failing || self.is_pending => Status::Critical,
+            _ if self.is_failing() || self.is_pending => Status::Critical,
             Method::Reported(Some(Heartbeat::Warning)) => Status::Warning,
             _ if self.is_busy => Status::Warning,
             _ => Status::Passing,
@@ -237,7 +228,12 @@ impl Check {
     /// Stops running until the next [`restart`](Check::restart). It fails for this reason, or has no result.
     fn hold(&mut self, failure: Option<String>, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
         self.abandon(abandoned);
-        let was_failing = std::mem::replace(&mut self.is_failing, failure.is_some());
+        let was_failing = self.is_failing();
+        self.monitor.set_status(if failure.is_some() {
+            monitor::Status::Failing
+        } else {
+            monitor::Status::Unknown
+        });
         (self.is_held, self.is_pending) = (true, failure.is_none());
         let result = failure.map(Err);
         if let Some(result) = result.as_ref().filter(|_| !was_failing) {
@@ -268,16 +264,16 @@ impl Check {
     /// Has its first run begin no earlier than this.
     pub(super) fn place(&mut self, first_run: Instant) {
         self.is_placed = true;
-        self.next = self.next.max(first_run);
+        self.monitor.postpone(first_run);
     }
 
     /// Whether it is new or has changed, and has not ended a run since.
     pub(super) fn awaits_first_result(&self) -> bool {
-        self.may_start() && !self.rule.warms_up && self.successes == 0 && self.failures == 0
+        self.may_start() && !self.rule.warms_up && self.monitor.history().is_empty()
     }
 
     fn awaits_docker(&self) -> bool {
-        self.unverified_since.is_some() && (self.is_failing || self.is_pending)
+        self.unverified_since.is_some() && (self.is_failing() || self.is_pending)
     }
 
     /// Applies the rule of a reloaded configuration. If it differs, the present state holds until its first result.
@@ -297,6 +293,7 @@ impl Check {
     /// Stops waiting for the current run. A command is handed over, because somebody must enforce its timeout.
     pub(super) fn abandon(&mut self, abandoned: &mut Vec<Command>) {
         self.is_outdated = false;
+        self.monitor.cancel();
         if let Some(Run::Command(command)) = self.running.take() {
             abandoned.push(command);
         }
@@ -310,16 +307,14 @@ impl Check {
     }
 
     fn forget_runs(&mut self, now: Instant) {
-        (self.has_succeeded, self.failures, self.successes, self.onsets, self.next) = (false, 0, 0, 0, now);
-        self.retries = Retries::NEW;
+        self.monitor.reset(now);
         self.is_placed = false;
         self.contention = Contention::default();
     }
 
     /// Whether the check often begins to fail, even if it never fails long enough to count as failing.
     pub(super) fn is_flapping(&self) -> bool {
-        let (onsets, runs) = CHECK_FLAPPING;
-        (self.onsets & ((1 << runs) - 1)).count_ones() >= onsets
+        self.monitor.history().is_flapping()
     }
 
     /// Starts a run that is due, or gives up one that takes too long. Returns whether the state has changed. While a client
@@ -335,9 +330,9 @@ impl Check {
         let timeout = self.running.as_mut().and_then(|running| running.on_tick(cx));
         let has_changed = timeout.is_some_and(|result| self.end(result.map_err(|error| error.message), cx));
         // A first run keeps its place among the others.
-        let has_run = self.successes > 0 || self.failures > 0;
-        if is_awaited && has_run && self.running.is_none() && (self.is_pending || self.is_failing) {
-            self.next = self.next.min(cx.clock.now + CHECK_AWAITED);
+        let has_run = !self.monitor.history().is_empty();
+        if is_awaited && has_run && self.running.is_none() && (self.is_pending || self.is_failing()) {
+            self.monitor.run_by(cx.clock.now + CHECK_AWAITED);
         }
         if may_run && self.may_start() && !was_running && self.next_run() <= cx.clock.now {
             self.start(listeners, cx);
@@ -346,7 +341,7 @@ impl Check {
     }
 
     fn next_run(&self) -> Instant {
-        self.contention.delay(self.retries.next_run(self.next))
+        self.contention.delay(self.monitor.due())
     }
 
     /// Whether a run is waiting for a server.
@@ -356,13 +351,7 @@ impl Check {
 
     fn start(&mut self, listeners: &mut Listeners, cx: &mut Cx<'_>) {
         let now = cx.clock.now;
-        let is_regular = self.next <= now;
-        if is_regular {
-            self.next = now + self.interval(now);
-        }
-
-        self.retried_at = (!is_regular).then_some(now);
-        self.retries.on_start();
+        self.monitor.on_start(now, self.interval(now));
         self.contention.on_start(now);
         self.running = Some(Run::start(ChildOwner::Health, &self.rule, listeners, cx));
     }
@@ -398,12 +387,12 @@ impl Check {
             Ok(false) => running.result(&self.rule, status, output, cx.settings.node.addr.ip()),
             Err(why) => Err(why),
         };
-        let (was_failing, was_busy) = (self.is_failing, self.is_busy);
+        let (was_failing, was_busy) = (self.is_failing(), self.is_busy);
         self.is_busy = self.rule.options.warns_when_busy && http_response::status(output) == Some(429);
         self.is_banned = matches!(self.rule.method, Method::Tcp(_)) && mysql::is_ban(output);
         self.is_http_path = is_http_path(&self.rule, status);
         let has_changed = self.end(result.map_err(|error| error.message), cx) || self.is_busy != was_busy;
-        if self.is_failing && !was_failing {
+        if self.is_failing() && !was_failing {
             let subject = format!("{} {}", self.rule.target.word(), self.rule.name);
             log_unredacted(&escape::line(subject.as_bytes()), status, output, cx);
         }
@@ -413,82 +402,83 @@ impl Check {
     /// Takes the result of a run. Returns whether the state has changed.
     fn end(&mut self, result: Result<(), String>, cx: &mut Cx<'_>) -> bool {
         let seen = self.running.take().and_then(|run| run.certificate());
-        if seen.is_some() || self.is_failing || result.is_ok() {
+        if seen.is_some() || self.is_failing() || result.is_ok() {
             self.certificate = seen;
         }
 
+        let now = cx.clock.now;
         if std::mem::take(&mut self.is_outdated) || self.awaits_docker() {
-            self.next = cx.clock.now;
+            self.discard_run(now);
             return false;
         }
-        if result.is_err() && self.is_pending && cx.clock.now < self.warm_until {
-            (self.next, self.successes) = (cx.clock.now + INSTANCE_WARM_UP_PAUSE, 0);
+        if result.is_err() && self.is_pending && now < self.warm_until {
+            self.monitor.clear_history();
+            self.discard_run(now + INSTANCE_WARM_UP_PAUSE);
             return false;
         }
 
-        let now = cx.clock.now;
         let is_contended = result.is_err() && self.contention.explains_timeout(self.rule.timeout, now);
         let slot = self.slot.filter(|_| is_contended);
         // After a port may have changed hands, no failure is tolerated.
-        let is_first = self.successes == 0 && self.failures == 0 && self.unverified_since.is_none();
+        let is_first = self.monitor.history().is_empty() && self.unverified_since.is_none();
         if is_first && slot.is_some_and(|slot| self.contention.repeat_once(slot, self.rule.every)) {
             // The run is due again, but waits for the time that `repeat_once` has chosen.
-            self.next = now;
+            self.discard_run(now);
             return false;
         }
 
-        let (was_failing, was_pending) = (self.is_failing, self.is_pending);
-        self.onsets = self.onsets << 1 | u64::from(result.is_err() && self.successes > 0);
-        if result.is_ok() {
-            (self.failures, self.successes) = (0, self.successes.saturating_add(1));
-            if !(was_failing || was_pending) || self.successes >= self.rule.successes {
-                (self.has_succeeded, self.is_failing, self.is_pending) = (true, false, false);
-            }
-        } else {
-            // Extra runs must not use up the failures that the operator tolerates.
-            if self.retried_at.is_none() {
-                self.failures = self.failures.saturating_add(1);
-            }
-            self.successes = 0;
+        let was_pending = self.is_pending;
+        let transition = self.monitor.on_result(now, result.is_ok(), &self.policy(now));
+        if result.is_err() || self.monitor.status() == monitor::Status::Passing {
             self.is_pending = false;
-            self.is_failing |=
-                !self.has_succeeded || self.unverified_since.is_some() || self.failures >= self.rule.failures;
         }
-        self.reschedule(result.is_ok(), cx);
-        if let Some(slot) = slot.filter(|_| self.is_failing) {
+        self.reschedule(result.is_ok(), now);
+        if let Some(slot) = slot.filter(|_| self.is_failing()) {
             self.contention.back_off(slot, self.rule.every, now);
-            self.next = self.next.min(slot.next(self.rule.every, now));
+            self.monitor.run_by(slot.next(self.rule.every, now));
         }
-        if self.is_failing != was_failing {
+        if transition != Transition::None {
             self.log(&result, cx);
         }
         // A stored failure has no reason yet.
-        let is_explained = self.is_failing && self.last.is_none();
+        let is_explained = self.is_failing() && self.last.is_none();
         self.last = Some(CheckResult { at: cx.clock, outcome: self.outcome(result, cx.clock.now) });
-        is_explained || (self.is_failing, self.is_pending) != (was_failing, was_pending)
+        is_explained || transition != Transition::None || self.is_pending != was_pending
+    }
+
+    /// Ends a run whose result does not count, and has it repeated at this time.
+    fn discard_run(&mut self, again_at: Instant) {
+        self.monitor.cancel();
+        self.monitor.run_at(again_at);
+    }
+
+    /// The thresholds and the intervals that apply to its next result.
+    fn policy(&self, now: Instant) -> Policy {
+        // Failures are tolerated only after a success, and only while the port cannot have changed hands.
+        let is_trusted = self.monitor.status() == monitor::Status::Passing && self.unverified_since.is_none();
+        let is_out_of_service = self.is_failing() || self.is_pending;
+        Policy {
+            interval: self.interval(now),
+            failures: if is_trusted { self.rule.failures } else { 1 },
+            successes: if is_out_of_service { self.rule.successes } else { 1 },
+            retry: Retry::ExtraAtStartup { limit: self.rule.every },
+        }
     }
 
     /// Adapts the schedule to a result that has been counted.
-    fn reschedule(&mut self, has_passed: bool, cx: &Cx<'_>) {
-        let now = cx.clock.now;
+    fn reschedule(&mut self, has_passed: bool, now: Instant) {
         if has_passed {
-            self.retries = Retries::OVER;
-            // Several required successes show that a service is stable only if they are an interval apart.
-            if let Some(started) = self.retried_at {
-                self.next = started + self.interval(now);
-            }
-            if let Some(slot) = self.slot.filter(|_| !self.is_failing && !self.is_pending) {
-                self.next = self.next.min(slot.next(self.interval(now), now));
+            if let Some(slot) = self.slot.filter(|_| !self.is_failing() && !self.is_pending) {
+                self.monitor.run_by(slot.next(self.interval(now), now));
             }
         } else {
-            self.retries.on_failure(self.rule.every, now);
             // An initial status is no success that needs verifying.
             self.is_inherited &= !self.is_presumed;
         }
 
-        self.is_inherited &= !has_passed && !self.is_failing;
+        self.is_inherited &= !has_passed && !self.is_failing();
         if self.is_inherited {
-            self.next = self.next.min(now + CHECK_AWAITED);
+            self.monitor.run_by(now + CHECK_AWAITED);
         }
     }
 
@@ -501,14 +491,18 @@ impl Check {
             _ => now,
         };
         match result {
-            Ok(()) if self.is_failing || self.is_pending => CheckOutcome::Recovering {
-                successes: self.successes,
+            Ok(()) if self.is_failing() || self.is_pending => CheckOutcome::Recovering {
+                successes: self.monitor.history().successes(),
                 limit: self.rule.successes,
-                since: self.is_failing.then_some(since),
+                since: self.is_failing().then_some(since),
             },
             Ok(()) => CheckOutcome::Passing,
-            Err(why) if self.is_failing => CheckOutcome::Failing { since, why },
-            Err(why) => CheckOutcome::Tolerated { failures: self.failures, limit: self.rule.failures, why },
+            Err(why) if self.is_failing() => CheckOutcome::Failing { since, why },
+            Err(why) => CheckOutcome::Tolerated {
+                failures: self.monitor.history().failures(),
+                limit: self.rule.failures,
+                why,
+            },
         }
     }
 

@@ -27,9 +27,7 @@ impl Checks {
             let mut rule = CheckRule::new(CheckTarget::Host, name.clone(), Method::Reported(None), [None; 4])
                 .expect("the defaults are valid");
             rule.identity.id.clone_from(name);
-            let mut check = Check::new(rule, now);
-            check.is_failing = true;
-            all.push(check);
+            all.push(Check::failing(rule, now));
         }
         Checks(all)
     }
@@ -72,11 +70,11 @@ impl Checks {
 
     /// Names of the checks that fail.
     pub(super) fn failing(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter(|check| check.is_failing).map(|check| &*check.rule.name)
+        self.0.iter().filter(|check| check.is_failing()).map(|check| &*check.rule.name)
     }
 
     /// Names of the checks that have no result yet, and need one.
     pub(super) fn pending(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter(|check| check.is_pending && !check.is_failing).map(|check| &*check.rule.name)
+        self.0.iter().filter(|check| check.is_pending && !check.is_failing()).map(|check| &*check.rule.name)
     }
 }

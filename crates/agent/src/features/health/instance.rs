@@ -45,7 +45,7 @@ impl LocalService {
         for check in &mut checks {
             check.has_siblings = rule.checks.len() > 1;
         }
-        let is_expected = !checks.iter().any(|check| check.is_failing);
+        let is_expected = !checks.iter().any(|check| check.is_failing());
         LocalService { is_expected, instance_label: instance_label(&rule), rule, checks }
     }
 
@@ -104,22 +104,22 @@ impl LocalService {
     pub(super) fn worst(&self) -> &Check {
         let rank = |check: &&Check| {
             let has_failed = check.last.as_ref().map(|last| last.outcome != CheckOutcome::Passing);
-            (check.is_failing, check.status(), check.is_flapping(), has_failed)
+            (check.is_failing(), check.status(), check.is_flapping(), has_failed)
         };
         self.checks.iter().rev().max_by_key(rank).expect("an instance has a check")
     }
 
     pub(super) fn health(&self) -> State {
         match self.worst() {
-            Check { is_failing: true, .. } => State::Ill,
-            Check { is_pending: true, .. } => State::Unknown,
+            check if check.is_failing() => State::Ill,
+            check if check.is_pending => State::Unknown,
             _ => State::Well,
         }
     }
 
     /// Whether it fails; `None` while that is not known.
     fn verdict(&self) -> Option<bool> {
-        Some(self.worst()).filter(|check| !check.is_pending).map(|check| check.is_failing)
+        Some(self.worst()).filter(|check| !check.is_pending).map(|check| check.is_failing())
     }
 
     pub(super) fn saved(&self, boot: &str) -> SavedService {
@@ -134,9 +134,9 @@ impl LocalService {
         endpoint.service.state = state;
         match worst.status() {
             Status::Warning => drop(endpoint.service.tags.insert(WARNING_TAG.into(), "true".into())),
-            Status::Critical if state == State::Drained || worst.has_siblings && worst.is_failing => {
+            Status::Critical if state == State::Drained || worst.has_siblings && worst.is_failing() => {
                 let which = if worst.has_siblings { &worst.rule.identity.caption() } else { "the check" };
-                let what = if worst.is_failing { "fails" } else { "has not passed yet" };
+                let what = if worst.is_failing() { "fails" } else { "has not passed yet" };
                 endpoint.failure =
                     Some(format!("{} {what}", &which[..which.floor_char_boundary(INSTANCE_FAILURE)]));
             }

@@ -16,7 +16,6 @@ mod instance;
 mod listeners;
 mod probe;
 mod report;
-mod retries;
 mod saved;
 mod services;
 mod spread;

@@ -209,7 +209,7 @@ impl<'a> Report<'a> {
         own: IpAddr,
     ) -> impl Iterator<Item = (&'a str, u16, Vec<IpAddr>)> {
         let is_healthy =
-            move |check: &Check| !(check.is_failing || check.is_pending || self.is_in_maintenance());
+            move |check: &Check| !(check.is_failing() || check.is_pending || self.is_in_maintenance());
         let healthy = self
             .0
             .services

@@ -12,6 +12,7 @@ use villein_model::limits::{
     BASELINE_RUNS, BASELINE_TIME, VERIFY_BURSTS, VERIFY_EXTENSION, VERIFY_FAILURES, VERIFY_RECOVERY,
     VERIFY_TOLERANCE, VERIFY_WINDOW,
 };
+use villein_model::monitor::History;
 
 const THROTTLED: &str = "the site limits its requests, and has answered with status 429";
 
@@ -52,7 +53,7 @@ pub(super) struct Window {
     first_failure: Option<Instant>,
     /// The number of times that it has begun to fail.
     bursts: u32,
-    streak: Streak,
+    history: History,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -60,13 +61,6 @@ struct Tally {
     runs: u32,
     failures: u32,
     last_error: String,
-}
-
-/// The latest runs that have had the same result.
-#[derive(Clone, Copy, Debug)]
-enum Streak {
-    Passing { runs: u32 },
-    Failing { runs: u32, since: Instant },
 }
 
 impl Baseline {
@@ -104,7 +98,7 @@ impl Baseline {
             tally: Tally::default(),
             first_failure: None,
             bursts: 0,
-            streak: Streak::Passing { runs: 0 },
+            history: History::default(),
         }
     }
 }
@@ -142,19 +136,14 @@ impl Window {
     }
 
     fn count(&mut self, outcome: Outcome, began: Instant) {
-        self.streak = match (&outcome, self.streak) {
-            (Outcome::Throttled, streak) => streak,
-            (Outcome::Passed, Streak::Passing { runs }) => Streak::Passing { runs: runs + 1 },
-            (Outcome::Passed, Streak::Failing { .. }) => Streak::Passing { runs: 1 },
-            (Outcome::Failed(_), Streak::Failing { runs, since }) => {
-                Streak::Failing { runs: runs + 1, since }
-            }
-            (Outcome::Failed(_), Streak::Passing { .. }) => {
+        if outcome != Outcome::Throttled {
+            let has_passed = outcome == Outcome::Passed;
+            if !has_passed && self.history.failures() == 0 {
                 self.bursts += 1;
                 self.first_failure.get_or_insert(began);
-                Streak::Failing { runs: 1, since: began }
             }
-        };
+            self.history.record(has_passed, began);
+        }
         self.tally.count(outcome);
     }
 
@@ -171,9 +160,10 @@ impl Window {
 
     /// Whether it fails without a break. A check that was flaky before needs a longer series to rule out chance.
     fn is_down(&self, now: Instant) -> bool {
-        let Streak::Failing { runs, since } = self.streak else { return false };
+        let Some(since) = self.history.failing_since() else { return false };
         let (least_failures, _) = VERIFY_FAILURES;
-        runs >= least_failures + 3 * self.before.failures && now.since(since) >= self.tolerance
+        self.history.failures() >= least_failures + 3 * self.before.failures
+            && now.since(since) >= self.tolerance
     }
 
     /// Whether it fails again and again, as when some of the backends are broken.
@@ -189,8 +179,10 @@ impl Window {
 
     /// Whether it passes now, and has either recovered or fails no more often than before.
     fn is_healthy(&self) -> bool {
-        let Streak::Passing { runs } = self.streak else { return false };
-        runs >= VERIFY_RECOVERY || self.tally.percent() <= self.before.percent()
+        if self.history.failures() > 0 {
+            return false;
+        }
+        self.history.successes() >= VERIFY_RECOVERY || self.tally.percent() <= self.before.percent()
     }
 
     fn rates(&self) -> String {

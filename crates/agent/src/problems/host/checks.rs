@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use villein_config::entry::check::CheckTarget;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_model::limits::CHECK_FLAPPING;
+use villein_model::monitor::{FLAPPING_ONSETS, FLAPPING_RUNS};
 use villein_model::problem::{Age, Code, Problem, listed};
 use villein_model::remedy;
 use villein_model::tags::TAGS_TOO_LONG_REMEDY;
@@ -62,9 +62,10 @@ fn of_check(check: &ExpectedCheck<'_>, jobs: &[String], now: Instant) -> Option<
     let problem = match &check.last.outcome {
         CheckOutcome::Failing { since, why } => failing(*since, why),
         _ if check.is_flapping => {
-            let (onsets, runs) = CHECK_FLAPPING;
-            let why =
-                format!("{}started failing at least {onsets} times in its last {runs} runs", check.prefix);
+            let why = format!(
+                "{}started failing at least {FLAPPING_ONSETS} times in its last {FLAPPING_RUNS} runs",
+                check.prefix
+            );
             Problem::new(flapping_code, "flapping", remedy::flapping_check()).because(&why)
         }
         CheckOutcome::Recovering { successes, limit, since: Some(since) } => {
