@@ -31,7 +31,7 @@ impl Agent {
             }
             Note::Overslept { late } if *late >= STANDSTILL => {
                 self.faults.record(Fault::Stalled(*late), self.clock.now);
-                self.parts.departures.on_stall(*late);
+                self.parts.departures.on_stall(*late, self.clock.now);
             }
             _ => {}
         }

@@ -157,16 +157,10 @@ impl Parts {
             self.history.changes.on_change(change, clock.now);
         } else if is_own {
             // Departures usually come from the events, but an agent that has not joined has none for its own list.
-            let is_late = self.is_catching_up(clock.now);
             for instance in change.gone() {
-                self.departures.on_gone(instance.service().0, change.name, is_late, clock.now);
+                self.departures.on_gone(instance.service().0, change.name, clock.now);
             }
         }
-    }
-
-    /// Whether an instance that is found gone now may have gone long ago, while this agent was absent.
-    pub(super) fn is_catching_up(&self, now: Instant) -> bool {
-        self.departures.is_catching_up(self.service_events.has_past(), now)
     }
 
     /// Whether `service-change` events are due. They wait for the files that say what listeners know.

@@ -118,11 +118,10 @@ impl Agent {
             return;
         }
         let updates = with_cx!(self, out, |cx| self.parts.service_events.take_updates(cx));
-        let is_late = self.parts.is_catching_up(self.clock.now);
         let (mut events, mut for_handlers) = (Vec::new(), Vec::new());
         for (event, audience) in updates.iter().flat_map(|update| self.parts.service_events.report(update)) {
             if event.health == Health::Gone {
-                self.parts.departures.on_gone(event.service().0, &event.host().name, is_late, self.clock.now);
+                self.parts.departures.on_gone(event.service().0, &event.host().name, self.clock.now);
             }
             events.push(event);
             for_handlers.extend((audience == Audience::All).then_some(event));

@@ -1,16 +1,20 @@
 //! Remembers what the member list no longer shows: services that have lost an instance, and hosts that were removed.
 //!
+//! A departure counts for [`SERVICE_MISSED`] from the last time at which this agent saw the instance. So what the agent has missed
+//! in a long gap has expired already, and `status` gets the recent departures from the agents that have witnessed them. Only if
+//! there can be no witness, as after a power cut, does a departure count from the return (see `power_cut`).
+//!
 //! A service that was retired stays so when the host with that marker reboots or leaves.
 //!
-//! Both are kept in `SNAPSHOT.departures`. Invariant: a restart neither clears an entry nor renews it.
+//! Departures and removals are kept in `SNAPSHOT.departures`. Invariant: a restart neither clears an entry nor renews it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::late_departures::{LateDepartures, Testimonies, Verdict};
+use super::gaps::Gaps;
 use super::own_services::OwnServices;
+use super::power_cut;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
-use crate::cx::faults::Fault;
 use crate::cx::part::{Input, Part};
 use crate::cx::state_file::{Outcome, StateFile, pause_after};
 use serde::{Deserialize, Serialize};
@@ -20,8 +24,8 @@ use villein_core::time::{Duration, Instant, earliest};
 use villein_core::wire::native;
 use villein_model::io::{FileContents, FileId};
 use villein_model::limits::{
-    ALERT_RECOVERY, CATALOG_SEARCH, CONTACT_GAP, DEPARTURES_WRITE_PAUSE, OUTAGE_HOSTS, OWN_LOSSES_REPORTED,
-    PROBLEM_NAMES, SERVICE_MISSED, SERVICES_MISSED,
+    ALERT_RECOVERY, CATALOG_SEARCH, DEPARTURES_WRITE_PAUSE, LATE_DEPARTURE_DELAY, OUTAGE_HOSTS,
+    OWN_LOSSES_REPORTED, PROBLEM_NAMES, SERVICE_MISSED, SERVICES_MISSED,
 };
 use villein_model::moment::Moment;
 use villein_model::outages::{DepartureMemory, Outages, Removal};
@@ -31,7 +35,7 @@ use villein_model::service::retirement::Retirement;
 use villein_model::service::{ServiceName, is_name};
 
 /// First bytes of the file. A [`Saved`] follows in postcard, since 0.8 its [`LastHosts`], and since 0.9 its [`Retirements`] and
-/// the names of this host's services. Earlier releases ignore those parts.
+/// the names of this host's services. The age of a gap ends the file, if the view has not caught up with that gap yet.
 const MAGIC: &[u8] = b"villein departures 1\n";
 
 #[derive(Debug, Default)]
@@ -42,13 +46,13 @@ pub(crate) struct Departures {
     next_search: Instant,
     /// When each host was removed or, with `true`, has returned after that.
     hosts: BTreeMap<Text, (Moment, bool)>,
-    /// When this agent will have been in contact with its cluster for [`SERVICE_MISSED`], apart from short gaps.
-    established_at: Instant,
-    /// The start of the present gap.
-    out_of_contact: Option<Moment>,
-    is_in_minority: bool,
-    late: LateDepartures,
+    gaps: Gaps,
+    /// When other agents are to be asked about the missed departures.
+    ask_at: Option<Instant>,
+    /// The services about which they are being asked.
+    asked: Vec<ServiceName>,
     own_services: OwnServices,
+    started_at: Instant,
     /// Whether the file of the previous run has been read. Nothing is written before that.
     is_read: bool,
     is_unsaved: bool,
@@ -58,12 +62,13 @@ pub(crate) struct Departures {
 /// When a service has last lost an instance, and where.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Departure {
+    /// The last time at which this agent saw the instance.
     at: Moment,
     /// The hosts that have lost one within [`ALERT_RECOVERY`] before that, each with its time, the newest last. Any of them may
     /// have caused the outage. It is empty after an upgrade from 0.7.
     hosts: Vec<(Text, Moment)>,
-    /// Whether it may be much older than `at`. It then does not count until other agents have been asked.
-    is_unconfirmed: bool,
+    /// Whether it was found after a gap, and other agents have not been asked about it yet.
+    is_missed: bool,
     /// What a marker has said while the service had no instance.
     retirement: Option<Retirement>,
 }
@@ -74,7 +79,7 @@ type LastHosts = Vec<(String, Vec<Text>)>;
 /// The services that were retired, each with its age in seconds.
 type Retirements = Vec<(String, u32, Retirement)>;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 struct Saved {
     unix_seconds: i64,
     is_established: bool,
@@ -86,9 +91,15 @@ struct Saved {
     retirements: Retirements,
     #[serde(skip)]
     own_services: Option<Vec<String>>,
+    #[serde(skip)]
+    gap_age: Option<u32>,
 }
 
 impl Departures {
+    fn ask_deadline(&self) -> Option<Instant> {
+        self.ask_at.filter(|_| self.asked.is_empty())
+    }
+
     fn write_deadline(&self) -> Option<Instant> {
         (self.is_unsaved && self.is_read).then_some(self.next_write)
     }
@@ -136,30 +147,20 @@ impl Departures {
     }
 
     /// Records that the process has not run for this long.
-    pub(crate) fn on_stall(&mut self, length: Duration) {
-        if length > CONTACT_GAP {
-            self.late.on_gap();
-        }
+    pub(crate) fn on_stall(&mut self, length: Duration, now: Instant) {
+        self.gaps.on_stall(length, now);
     }
 
-    /// Whether a departure that is noticed now may be old. `has_past` says that an earlier run has stored instances.
-    pub(crate) fn is_catching_up(&self, has_past: bool, now: Instant) -> bool {
-        self.is_in_long_gap(now) || self.late.is_catching_up(has_past, now)
-    }
-
-    fn is_in_long_gap(&self, now: Instant) -> bool {
-        self.out_of_contact.is_some_and(|since| since.age(now) > CONTACT_GAP)
-    }
-
-    /// Records that an instance of this service has gone from this host. With `is_late`, that may have been long ago.
-    pub(crate) fn on_gone(&mut self, service: &str, host: &Text, is_late: bool, now: Instant) {
+    /// Records that an instance of this service has gone from this host.
+    pub(crate) fn on_gone(&mut self, service: &str, host: &Text, now: Instant) {
         let name = ServiceName(service.to_owned());
         let earlier = self.services.remove(&name);
 
-        // After a departure that still counts, the next one cannot be older.
-        let is_unconfirmed = is_late && !earlier.as_ref().is_some_and(|earlier| earlier.counts(now));
-        if is_unconfirmed {
-            self.late.ask_soon(now);
+        let gap_start = self.gaps.start(now);
+        let last_seen = gap_start.unwrap_or(now.into());
+        let at = earlier.as_ref().map_or(last_seen, |earlier| earlier.at.max(last_seen));
+        if gap_start.is_some() {
+            self.ask_at.get_or_insert(now + LATE_DEPARTURE_DELAY);
         }
 
         let mut hosts = earlier.map_or_default(|earlier| earlier.hosts);
@@ -168,60 +169,56 @@ impl Departures {
         hosts.drain(..hosts.len().saturating_sub(PROBLEM_NAMES));
 
         self.unexplained.insert(name.clone());
-        self.services.insert(name, Departure { at: now.into(), hosts, is_unconfirmed, retirement: None });
+        self.services.insert(name, Departure { at, hosts, is_missed: gap_start.is_some(), retirement: None });
         keep_newest(&mut self.services, SERVICES_MISSED);
         self.is_unsaved = true;
     }
 
-    /// A service that has other instances needs no question until the next one goes.
-    fn ask_about_unconfirmed(&mut self, cx: &mut Cx<'_>) {
-        let (mut services, mut hosts) = (Vec::new(), BTreeSet::new());
-        let mut is_postponed = false;
-        for (name, departure) in &self.services {
-            if !departure.is_unconfirmed || cx.services.providers_of(name.0.as_bytes()).next().is_some() {
-                continue;
-            }
-
+    /// Asks other agents about the missed departures that a power cut may have caused.
+    fn ask_about_missed(&mut self, cx: &mut Cx<'_>) {
+        self.ask_at = None;
+        let mut hosts = BTreeSet::new();
+        for (name, departure) in self.services.iter_mut().filter(|(_, departure)| departure.is_missed) {
             // A host that boots a little later than this one may be the only one that can tell.
-            if departure.hosts.iter().any(|(host, _)| cx.node.awaits(host)) {
-                is_postponed = true;
+            if cx.stale_services().is_some() || departure.hosts().any(|host| cx.node.awaits(host)) {
+                self.ask_at = Some(cx.clock.now + LATE_DEPARTURE_DELAY);
+            } else if departure.may_lack_witness(name, &self.gaps, cx) {
+                self.asked.push(name.clone());
+                hosts.extend(departure.hosts().cloned());
             } else {
-                services.push(name.clone());
-                hosts.extend(departure.hosts.iter().map(|(host, _)| host));
+                departure.is_missed = false;
             }
         }
 
-        self.late.ask(services, hosts, cx);
-        if is_postponed {
-            self.late.ask_soon(cx.clock.now);
+        if !self.asked.is_empty() {
+            power_cut::ask(&hosts, cx);
         }
     }
 
-    /// Confirms or drops the departures about which other agents were asked.
+    /// Dates the missed departures now, unless the answers rule out a power cut as their cause.
     fn on_answers(&mut self, answers: &Answers, cx: &Cx<'_>) {
-        let testimonies = Testimonies::read(answers);
-        for name in self.late.take_asked() {
-            let Some(departure) = self.services.get_mut(&name).filter(|one| one.is_unconfirmed) else {
-                continue;
-            };
-            match testimonies.evaluate(&name, departure.hosts.iter().map(|(host, _)| host)) {
-                Verdict::News(age) => {
-                    departure.at = departure.at.min(Moment::before(cx.clock.now, age));
-                    departure.is_unconfirmed = false;
-                }
-                Verdict::Outdated => _ = self.services.remove(&name),
+        let memories = power_cut::Memories::decode(answers);
+        for name in std::mem::take(&mut self.asked) {
+            let Some(departure) = self.services.get_mut(&name) else { continue };
+            let hosts = departure.hosts().filter(|host| !self.gaps.has_missed_removal(host, cx));
+            if !memories.rule_out(&name, hosts) {
+                departure.at = cx.clock.now.into();
+                self.unexplained.insert(name);
             }
+            departure.is_missed = false;
             self.is_unsaved = true;
         }
     }
 
     /// What this agent tells one that asks about a departure.
     pub(crate) fn memory(&self, cx: &Cx<'_>) -> DepartureMemory {
-        let own = self.services.iter().filter(|(_, departure)| {
-            departure.is_unconfirmed && departure.hosts.iter().any(|(host, _)| **host == *cx.node.name())
-        });
-        let mut own_losses = self.own_services.lost(cx);
+        // What this host has lost while it was down counts only from the start of this run.
+        let is_recent_start = cx.clock.now.since(self.started_at) < SERVICE_MISSED;
+        let mut own_losses = if is_recent_start { self.own_services.lost(cx) } else { Some(BTreeSet::new()) };
         if let Some(lost) = &mut own_losses {
+            let own = self.services.iter().filter(|(_, departure)| {
+                departure.may_count(cx.clock.now) && departure.hosts().any(|host| **host == *cx.node.name())
+            });
             lost.extend(own.map(|(name, _)| name.clone()));
         }
 
@@ -237,7 +234,7 @@ impl Departures {
         if *kind == MemberEventKind::Update {
             return;
         }
-        self.is_in_minority = cx.node.stats().failed >= cx.node.live_nodes();
+        self.gaps.on_members(*kind, members, cx);
         for name in members.iter().map(|member| &member.name) {
             let is_member = !matches!(Presence::of(name, cx.node), Presence::Left | Presence::Unknown);
             if self.hosts.get(name).is_none_or(|(_, has_returned)| *has_returned) != is_member {
@@ -251,44 +248,35 @@ impl Departures {
     fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         let Some(Outcome::Read(file)) = StateFile::Departures.on_file(id, result, cx) else { return };
         self.is_read = true;
-        let Some(Saved {
-            unix_seconds: written,
-            is_established,
-            outages: saved,
-            last_hosts,
-            retirements,
-            own_services,
-        }) = file.and_then(decode)
-        else {
-            return;
-        };
-        self.own_services.restore(own_services);
+        let Some(saved) = file.and_then(decode) else { return };
+        self.own_services.restore(saved.own_services);
 
         // A clock that was set back must not move entries into the future.
-        let downtime = u64::try_from(cx.clock.unix_seconds.saturating_sub(written)).unwrap_or(0);
+        let downtime = u64::try_from(cx.clock.unix_seconds.saturating_sub(saved.unix_seconds)).unwrap_or(0);
         let moment = |age: u32| Moment::before(cx.clock.now, Duration::from_secs(downtime + u64::from(age)));
-        if is_established && written <= cx.clock.unix_seconds {
-            (self.established_at, self.out_of_contact) = (cx.clock.now, Some(moment(0)));
-            self.late.on_resumed();
+        if saved.unix_seconds <= cx.clock.unix_seconds {
+            let last_contact = moment(saved.gap_age.unwrap_or(0));
+            self.gaps.resume(last_contact, saved.is_established, cx.clock.now);
+            // After a slow read, some departures may have been dated without it.
+            for departure in self.services.values_mut() {
+                departure.at = departure.at.max(last_contact);
+            }
         }
-        let mut last_hosts: BTreeMap<String, Vec<Text>> = last_hosts.into_iter().collect();
-        for (name, age) in saved.departed {
+
+        let mut last_hosts: BTreeMap<String, Vec<Text>> = saved.last_hosts.into_iter().collect();
+        for (name, age) in saved.outages.departed {
             let at = moment(age);
             let hosts = last_hosts.remove(&name).into_iter().flatten().map(|host| (host, at)).collect();
             self.unexplained.insert(ServiceName(name.clone()));
-            let departure = Departure { at, hosts, is_unconfirmed: false, retirement: None };
+            let departure = Departure { at, hosts, is_missed: false, retirement: None };
             self.services.entry(ServiceName(name)).or_insert(departure);
         }
-        for (name, age, why) in retirements {
-            let departure = Departure {
-                at: moment(age),
-                hosts: Vec::new(),
-                is_unconfirmed: false,
-                retirement: Some(why),
-            };
+        for (name, age, why) in saved.retirements {
+            let departure =
+                Departure { at: moment(age), hosts: Vec::new(), is_missed: false, retirement: Some(why) };
             self.services.entry(ServiceName(name)).or_insert(departure);
         }
-        for Removal { name, age, is_undone } in saved.removals {
+        for Removal { name, age, is_undone } in saved.outages.removals {
             // A return that this run has seen already is newer than the file.
             let is_back = !is_undone
                 && !matches!(Presence::of(&name, cx.node), Presence::Left | Presence::Unknown)
@@ -304,7 +292,8 @@ impl Departures {
 
     /// The services that have lost an instance recently, each with the time since then.
     pub(crate) fn services(&self, now: Instant) -> impl Iterator<Item = (&str, Duration)> {
-        let counting = self.services.iter().filter(move |(_, departure)| departure.counts(now));
+        let counting =
+            self.services.iter().filter(move |(_, departure)| departure.at.age(now) < SERVICE_MISSED);
         counting.map(move |(name, departure)| (&*name.0, departure.at.age(now)))
     }
 
@@ -315,7 +304,7 @@ impl Departures {
         now: Instant,
     ) -> Option<(Duration, impl Iterator<Item = &Text>)> {
         let departure = self.services.get(&ServiceName(service.to_owned()))?;
-        Some((departure.at.age(now), departure.hosts.iter().rev().map(|(host, _)| host)))
+        Some((departure.at.age(now), departure.hosts().rev()))
     }
 
     /// The entries that still count. A removal does for as long as other agents keep a failed member.
@@ -336,12 +325,9 @@ impl Departures {
         }
     }
 
-    /// Whether this agent has seen all recent departures as they happened. After a downtime, a partition or a stall, it
-    /// cannot tell a new one from one that is hours old.
+    /// Whether this agent has witnessed every departure that still counts.
     pub(crate) fn is_established(&self, cx: &Cx<'_>) -> bool {
-        self.established_at <= cx.clock.now
-            && !self.is_in_long_gap(cx.clock.now)
-            && !cx.faults.recent(cx.clock.now).any(|(_, fault)| matches!(fault, Fault::Stalled(_)))
+        self.gaps.is_established(cx)
     }
 
     fn save(&mut self, cx: &mut Cx<'_>) {
@@ -351,29 +337,32 @@ impl Departures {
         let mut retirements = Retirements::new();
         for (name, departure) in &self.services {
             let age = departure.at.age(cx.clock.now);
-            match departure.retirement {
-                _ if age >= SERVICE_MISSED => {}
-                Some(why) => retirements.push((name.0.clone(), seconds(age), why)),
-                // The next run could not notice these again, and a lost outage is worse than a false one.
-                None if departure.is_unconfirmed => outages.departed.push((name.0.clone(), seconds(age))),
-                None => {}
+            if let Some(why) = departure.retirement
+                && age < SERVICE_MISSED
+            {
+                retirements.push((name.0.clone(), seconds(age), why));
+            } else if departure.is_missed && departure.may_lack_witness(name, &self.gaps, cx) {
+                // The next run could not notice it again, and a lost outage is worse than a false one.
+                outages.departed.push((name.0.clone(), 0));
             }
         }
 
-        if outages == Outages::default() && retirements.is_empty() && !is_established {
+        // The next run needs the time at which this one last saw the instances. Without a file, it assumes a long gap.
+        let gap_age = self.gaps.start(cx.clock.now).map(|start| start.age(cx.clock.now));
+        let sees_instances = gap_age.is_none() && cx.services.all().next().is_some();
+        if outages == Outages::default() && retirements.is_empty() && !is_established && !sees_instances {
             self.next_write = cx.clock.now + DEPARTURES_WRITE_PAUSE;
             self.own_services.on_file_removed();
             StateFile::Departures.remove(cx);
         } else {
-            let last_hosts = self.hosts_to_save(cx.clock.now);
-            let (unix_seconds, own_services) = (cx.clock.unix_seconds, self.own_services.store(cx));
             let file = encode(&Saved {
-                unix_seconds,
+                unix_seconds: cx.clock.unix_seconds,
                 is_established,
                 outages,
-                last_hosts,
+                last_hosts: self.hosts_to_save(cx.clock.now),
                 retirements,
-                own_services,
+                own_services: self.own_services.store(cx),
+                gap_age: gap_age.map(|age| seconds(age.min(SERVICE_MISSED))),
             });
             self.next_write = cx.clock.now + pause_after(&file, DEPARTURES_WRITE_PAUSE);
             StateFile::Departures.write(file, cx);
@@ -381,13 +370,8 @@ impl Departures {
     }
 
     fn hosts_to_save(&self, now: Instant) -> LastHosts {
-        let mut all = Vec::new();
-        for (name, Departure { at, hosts, retirement, .. }) in &self.services {
-            if at.age(now) < SERVICE_MISSED && retirement.is_none() && !hosts.is_empty() {
-                all.push((name.0.clone(), hosts.iter().map(|(host, _)| host.clone()).collect()));
-            }
-        }
-        all
+        let missed = self.services.iter().filter(|(_, one)| one.may_count(now) && one.retirement.is_none());
+        missed.map(|(name, departure)| (name.0.clone(), departure.hosts().cloned().collect())).collect()
     }
 }
 
@@ -402,28 +386,22 @@ impl Part for Departures {
             _ => {}
         }
 
-        if cx.stale.is_some() || self.is_in_minority {
-            self.out_of_contact.get_or_insert(cx.clock.now.into());
-        } else if self.out_of_contact.take().is_some_and(|since| since.age(cx.clock.now) > CONTACT_GAP) {
-            self.established_at = cx.clock.now + SERVICE_MISSED;
-            self.late.on_gap();
-        }
+        self.gaps.update(cx);
         if self.is_read && self.own_services.has_outgrown_file(cx) {
             self.is_unsaved = true;
         }
 
         if matches!(input, Input::Tick) {
             self.search_markers(cx);
-        }
-
-        self.late.follow(cx);
-        if matches!(input, Input::Tick) && self.late.deadline().is_some_and(|due| due <= cx.clock.now) {
-            self.ask_about_unconfirmed(cx);
+            if self.ask_deadline().is_some_and(|due| due <= cx.clock.now) {
+                self.ask_about_missed(cx);
+            }
         }
 
         match input {
             Input::Restore => {
-                self.established_at = cx.clock.now + SERVICE_MISSED;
+                self.gaps.on_start(cx);
+                self.started_at = cx.clock.now;
                 StateFile::Departures.open(true, cx);
             }
             Input::Tick if self.write_deadline().is_some_and(|due| due <= cx.clock.now) => self.save(cx),
@@ -435,13 +413,23 @@ impl Part for Departures {
 
     fn deadline(&self) -> Option<Instant> {
         let search = (!self.unexplained.is_empty()).then_some(self.next_search);
-        earliest([self.write_deadline(), self.late.deadline(), search])
+        earliest([self.write_deadline(), self.ask_deadline(), search])
     }
 }
 
 impl Departure {
-    fn counts(&self, now: Instant) -> bool {
-        !self.is_unconfirmed && self.at.age(now) < SERVICE_MISSED
+    fn may_count(&self, now: Instant) -> bool {
+        self.is_missed || self.at.age(now) < SERVICE_MISSED
+    }
+
+    fn hosts(&self) -> impl DoubleEndedIterator<Item = &Text> {
+        self.hosts.iter().map(|(host, _)| host)
+    }
+
+    /// Whether the service may have vanished without a witness. No host leaves in a power cut, so a removal has had one.
+    fn may_lack_witness(&self, service: &ServiceName, gaps: &Gaps, cx: &Cx<'_>) -> bool {
+        let has_instance = cx.services.counts().get(&service.0).is_some();
+        !has_instance && !self.hosts().all(|host| gaps.has_missed_removal(host, cx))
     }
 }
 
@@ -470,6 +458,9 @@ fn encode(saved: &Saved) -> Vec<u8> {
     }
     if let Some(names) = &saved.own_services {
         native::append(names, &mut file);
+        if let Some(age) = &saved.gap_age {
+            native::append(age, &mut file);
+        }
     }
     file
 }
@@ -485,10 +476,14 @@ fn decode(file: &[u8]) -> Option<Saved> {
     retirements.retain(|(name, ..)| is_name(name.as_bytes()));
     retirements.truncate(SERVICES_MISSED);
 
-    let own_services = postcard::from_bytes(rest).ok();
-    let own_services =
-        own_services.filter(|names: &Vec<String>| names.iter().all(|name| is_id(name.as_bytes())));
-    Some(Saved { outages: saved.outages.bounded(), last_hosts, retirements, own_services, ..saved })
+    let mut saved = Saved { outages: saved.outages.bounded(), last_hosts, retirements, ..saved };
+    if let Ok((names, rest)) = postcard::take_from_bytes::<Vec<String>>(rest)
+        && names.iter().all(|name| is_id(name.as_bytes()))
+    {
+        saved.own_services = Some(names);
+        saved.gap_age = postcard::from_bytes(rest).ok();
+    }
+    Some(saved)
 }
 
 /// Decodes a file and encodes it again, for the fuzzer. `None` if the file is damaged.
@@ -505,14 +500,7 @@ mod tests {
     use villein_config::testing::config;
 
     fn file_of(unix_seconds: i64, outages: &Outages) -> Vec<u8> {
-        encode(&Saved {
-            unix_seconds,
-            is_established: true,
-            outages: outages.clone(),
-            last_hosts: Vec::new(),
-            retirements: Vec::new(),
-            own_services: None,
-        })
+        encode(&Saved { unix_seconds, is_established: true, outages: outages.clone(), ..Saved::default() })
     }
 
     /// What an agent makes of this file at the time of day 0.
@@ -533,11 +521,30 @@ mod tests {
     }
 
     #[test]
+    fn departure_after_a_downtime_is_dated_by_the_last_contact() {
+        for (written, gap_age, expected) in
+            [(-30, None, 0), (-200, None, 200), (-30, Some(300), 330), (-900, None, 900)]
+        {
+            let (mut departures, mut test) = (Departures::default(), TestCx::new(config()));
+            test.settings.snapshot_path = Some("snapshot".into());
+            let saved =
+                Saved { unix_seconds: written, own_services: Some(Vec::new()), gap_age, ..Saved::default() };
+            let cx = &mut test.cx();
+            departures.handle(Input::Restore, (), cx);
+            departures.on_file(FileOwner::Departures.id(0), &Ok(Some(FileContents(encode(&saved)))), cx);
+
+            departures.on_gone("web", &"a".into(), cx.clock.now);
+            let (age, _) = departures.last_hosts("web", cx.clock.now).expect("it has departed");
+            assert_eq!(age.as_secs(), expected, "written at {written}");
+        }
+    }
+
+    #[test]
     fn too_many_departures_displace_the_oldest() {
         let (mut departures, mut now) = (Departures::default(), Instant::ORIGIN);
         for number in 0..=SERVICES_MISSED {
             now = now + Duration::from_millis(1);
-            departures.on_gone(&number.to_string(), &"a".into(), false, now);
+            departures.on_gone(&number.to_string(), &"a".into(), now);
         }
         let has = |number: usize| departures.services(now).any(|(name, _)| name == number.to_string());
         assert_eq!((has(0), has(SERVICES_MISSED)), (false, true));
@@ -548,21 +555,14 @@ mod tests {
         let mut departures = Departures::default();
         let at = |seconds| Instant::ORIGIN + Duration::from_secs(seconds);
         for (host, seconds) in [("long-ago", 0), ("a", 100), ("b", 110), ("a", 120)] {
-            departures.on_gone("web", &host.into(), false, at(seconds));
+            departures.on_gone("web", &host.into(), at(seconds));
         }
         let last_hosts = departures.hosts_to_save(at(120));
         assert_eq!(last_hosts, [("web".to_owned(), vec!["b".into(), "a".into()])]);
 
         let outages = Outages { departed: vec![("web".to_owned(), 0)], ..Outages::default() };
         let released = file_of(0, &outages);
-        let mut saved = Saved {
-            unix_seconds: 0,
-            is_established: true,
-            outages,
-            last_hosts,
-            retirements: Vec::new(),
-            own_services: None,
-        };
+        let mut saved = Saved { is_established: true, outages, last_hosts, ..Saved::default() };
         let with_hosts = encode(&saved);
         assert!(with_hosts.starts_with(&released));
 

@@ -2,8 +2,8 @@
 //!
 //! - `history` and `journal` have the last day's changes of members and the evidence of their failures, and `history_file` keeps
 //!   both across a restart. `timeline` derives the health of one instance from them.
-//! - `departures` has what the member list no longer shows. `late_departures` decides what of it is news after an absence,
-//!   and `own_services` lets other agents decide that too.
+//! - `departures` has what the member list no longer shows. `gaps` dates what this agent has missed. `power_cut` and
+//!   `own_services` find the departures that have had no witness.
 //! - `service_events` and `catch_up` bring handlers and event streams up to date with services and members. `catalog_file`,
 //!   `queued_departures` and `stored_changes` decide when the state files may follow.
 //! - `discovery` tracks the indexes and readers of the Consul API.
@@ -16,13 +16,14 @@ pub mod catalog_file;
 pub mod catch_up;
 pub mod departures;
 pub(crate) mod discovery;
+mod gaps;
 pub(crate) mod history;
 pub mod history_file;
 pub(crate) mod journal;
-mod late_departures;
 pub(crate) mod notifiers;
 pub(crate) mod own_list;
 mod own_services;
+mod power_cut;
 pub(crate) mod queued_departures;
 pub(crate) mod service_events;
 pub(crate) mod stored_changes;

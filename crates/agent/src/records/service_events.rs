@@ -25,8 +25,6 @@ pub(crate) struct ServiceEvents {
     backlog: BTreeSet<Text>,
     /// Whether the view has been ready at some time. A later partition does not stop events.
     is_ready: bool,
-    /// Whether an earlier run has stored any instance.
-    has_past: bool,
     pub(crate) unsaved: Unsaved,
 }
 
@@ -88,7 +86,6 @@ pub(crate) struct Update {
 impl ServiceEvents {
     pub(super) fn inherit(&mut self, host: Provider, audience: Audience) {
         if !host.is_empty() {
-            self.has_past = true;
             self.backlog.insert(host.member.name.clone());
             let all = self.inherited.entry(host.member.name.clone()).or_default();
             all.push((host, audience));
@@ -114,10 +111,6 @@ impl ServiceEvents {
 
     pub(crate) fn is_ready(&self) -> bool {
         self.is_ready
-    }
-
-    pub(crate) fn has_past(&self) -> bool {
-        self.has_past
     }
 
     pub(crate) fn has_backlog(&self) -> bool {

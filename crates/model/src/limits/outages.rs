@@ -20,7 +20,7 @@ pub const OUTAGE_WITNESSES: usize = 8;
 /// Longest time out of contact after which the departures that an agent notices still count as new. A restart fits in it.
 pub const CONTACT_GAP: Duration = Duration::from_mins(1);
 
-/// Time after which an agent asks others about a departure that it may have noticed late. If it is new, they have seen it by then.
+/// Time after which an agent asks others about a departure that it has found after a gap. If it is new, they have seen it by then.
 pub const LATE_DEPARTURE_DELAY: Duration = Duration::from_secs(1);
 
 /// Services that an agent names as lost on its own host. With more, it says that it does not know them.

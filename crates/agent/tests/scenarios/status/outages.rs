@@ -2,6 +2,7 @@
 
 use super::states::{CLIENT, SECOND, kill, send};
 use super::{ask_at, fits, summary};
+use crate::lab::capture::Capture;
 use crate::lab::cluster::Cluster;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -16,6 +17,8 @@ use villein_rpc::response::Finding;
 const DB: u8 = 4;
 const NEW: u8 = 5;
 
+const KEY: &str = "AAECAwQFBgcICQoLDA0ODw==";
+
 const HEALTHY: &str = "Nothing is wrong. All … hosts are alive.";
 const FAILED: &str = "2 critical problems. … hosts are alive.\ndb | no healthy instance: 1 failed\nh4 | failed … ago: reported by h…";
 const VANISHED: &str =
@@ -25,11 +28,17 @@ const VANISHED: &str =
 struct Site {
     cluster: Cluster,
     agents: BTreeMap<u8, usize>,
+    /// Whether a [`Capture`] can read the traffic.
+    is_readable: bool,
 }
 
 impl Site {
     fn new() -> Site {
-        let mut site = Site { cluster: Cluster::new([]), agents: BTreeMap::new() };
+        Site::with_readable_traffic(false)
+    }
+
+    fn with_readable_traffic(is_readable: bool) -> Site {
+        let mut site = Site { cluster: Cluster::new([]), agents: BTreeMap::new(), is_readable };
         for host in 1..=DB {
             site.start(host);
         }
@@ -41,11 +50,15 @@ impl Site {
     }
 
     fn start_with(&mut self, host: u8, service: Option<&str>) {
-        let config = json!({
+        let mut config = json!({
             "node_name": format!("h{host}"), "snapshot_path": "/state/snapshot", "rejoin_after_leave": true,
             "retry_join": ["127.0.0.1", "127.0.0.2"], "retry_interval": "1s", "event_handlers": ["service-change=true"],
             "services": Vec::from_iter(service.map(|name| json!({"name": name, "port": 5432, "check": "true"}))),
         });
+        if self.is_readable {
+            config["encrypt_key"] = KEY.into();
+            config["enable_compression"] = false.into();
+        }
         let at = self.cluster.add_configured(host, &config, self.agents.get(&host).copied());
         self.agents.insert(host, at);
         self.cluster.begin(at);
@@ -328,4 +341,110 @@ fn departure_that_one_agent_notices_late_raises_no_problem() {
     site.start(3);
     site.start(NEW);
     site.expect(&[1, 3, NEW], HEALTHY);
+}
+
+/// No agent is established after the return, and the host of the service cannot be asked.
+#[test]
+fn service_whose_host_has_left_is_no_news_after_a_day() {
+    for is_clean_stop in [false, true] {
+        let mut site = Site::new();
+        if is_clean_stop {
+            site.stop(3, Signal::Terminate);
+        }
+        site.crash(&[3]);
+        site.stop(DB, Signal::Interrupt);
+        site.pass(20);
+        site.crash(&[1, 2]);
+        site.pass(86_400);
+
+        for host in [1, 2, 3] {
+            site.start(host);
+        }
+        for _ in 0..15 {
+            assert!(!site.summary(3).contains("no instance"), "{}", site.summary(3));
+            site.pass(5);
+        }
+        site.expect(&[1, 2, 3], HEALTHY);
+    }
+}
+
+/// The one host that has kept running is in a minority, so it is not established either.
+#[test]
+#[ignore = "slow"]
+fn service_removed_beside_the_last_host_is_no_news_after_a_return() {
+    for has_left in [false, true] {
+        let mut site = Site::new();
+        site.stop(2, Signal::Interrupt);
+        site.restart(&[DB]);
+        site.crash(&[3]);
+        if has_left {
+            site.stop(DB, Signal::Interrupt);
+        } else {
+            site.stop(1, Signal::Interrupt);
+            site.stop(DB, Signal::Terminate);
+            site.start_with(DB, None);
+        }
+        site.pass(700);
+
+        site.start(3);
+        site.pass(40);
+        assert!(!site.summary(3).contains("no instance"), "{}", site.summary(3));
+    }
+}
+
+#[test]
+fn service_whose_host_leaves_just_after_a_power_cut_is_reported() {
+    let mut site = Site::new();
+    site.crash(&[1, 2, 3, DB]);
+    site.pass(86_400);
+    for host in [1, 2, 3, DB] {
+        site.start(host);
+    }
+    site.stop(DB, Signal::Interrupt);
+    site.pass(5);
+    site.expect(&[1, 2, 3], VANISHED);
+}
+
+#[test]
+fn service_whose_host_is_removed_just_after_a_restart_is_reported() {
+    let mut site = Site::new();
+    site.crash(&[DB]);
+    site.restart(&[1, 2, 3]);
+    site.remove_db(1, true);
+    site.expect(&[1, 2, 3], VANISHED);
+}
+
+#[test]
+fn newcomer_reports_a_service_that_has_vanished_in_a_power_cut() {
+    let mut site = Site::new();
+    site.crash(&[1, 2, 3, DB]);
+    site.pass(86_400);
+    for host in [1, DB, 2, 3, NEW] {
+        site.start_with(host, None);
+    }
+    site.expect(&[1, NEW], VANISHED);
+}
+
+/// Release 0.9 asks the same question after a power cut, and needs the answer's trailer in these bytes.
+#[test]
+fn host_names_its_lost_service_in_the_answer_that_release_0_9_reads() {
+    let mut site = Site::with_readable_traffic(true);
+    // The leave has every host write the names of its services.
+    site.start(NEW);
+    site.stop(NEW, Signal::Interrupt);
+    site.pass(20);
+    site.crash(&[1, 2, 3, DB]);
+    site.pass(86_400);
+
+    site.cluster.env.capture = Some(Capture::default());
+    for host in [1, 2, 3, DB] {
+        site.start_with(host, None);
+    }
+    let messages = site.cluster.env.capture.take().expect("it was set").stream_messages(KEY);
+
+    // The trailer says that the agent is not established, and that it knows its losses: `db` on one host, and none on the others.
+    for trailer in [&b"\x00\x01\x01\x02db"[..], b"\x00\x01\x00"] {
+        let answer = [b"\x17\x00\x00\x00", trailer].concat();
+        assert!(messages.iter().any(|message| message.ends_with(&answer)), "{answer:?}");
+    }
 }

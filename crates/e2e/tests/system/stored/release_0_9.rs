@@ -49,7 +49,7 @@ fn rejected_template_is_remembered_after_another_one_is_loaded() {
 #[test]
 fn retired_service_is_remembered_after_a_run() {
     let Some(site) = site("departures") else { return };
-    // The file begins with the time of its write, as a varint of five bytes. One in the future counts as a restart without a gap.
+    // The file begins with the time of its write, as a varint of five bytes. One in the future ages no entry.
     let file = "rel2/snapshot.departures";
     let mut stored = bytes(&site, file);
     stored["villein departures 1\n".len() + 4] = 0x7e;
@@ -61,7 +61,8 @@ fn retired_service_is_remembered_after_a_run() {
     rel2.signal("TERM");
     rel2.wait();
 
+    // The host's own services are followed by the age of its gap: it has had no contact for 600 s or more.
     let rewritten = site.dir.read(file);
-    assert_ne!(bytes(&site, file), stored);
-    assert!(rewritten.contains("\x06legacy") && rewritten.ends_with("\x02\x04mail\x03web"), "{rewritten:?}");
+    assert!(rewritten.contains("\x06legacy"), "{rewritten:?}");
+    assert!(bytes(&site, file).ends_with(b"\x02\x04mail\x03web\xd8\x04"), "{rewritten:?}");
 }
