@@ -8,7 +8,7 @@ use crate::cx::state_file::StateFile;
 use crate::features::{cluster, files};
 use crate::io::Outbox;
 use crate::monitor::config::Setback;
-use crate::monitor::refused::{Refused, running_files};
+use crate::monitor::refused::Refused;
 use crate::ops::reload::review;
 use std::path::{Path, PathBuf};
 use villein_config::entry::file::Source;
@@ -86,7 +86,7 @@ impl Agent {
             notifier.begin_reload(out);
         }
 
-        let running = with_cx!(self, out, |cx| running_files(view!(self), cx));
+        let running = with_cx!(self, out, |cx| view!(self).running_files(cx));
         let holds_files = verdict.as_ref().is_none_or(|verdict| verdict.holds_files);
         let holds_duties = verdict.as_ref().is_none_or(|verdict| verdict.holds_duties);
         let copies = Lists {
@@ -123,7 +123,7 @@ impl Agent {
     fn record_refusal(&mut self, verdict: &Verdict, out: &mut Outbox) {
         with_cx!(self, out, |cx| {
             if verdict.holds_files {
-                let running = running_files(view!(self), cx);
+                let running = view!(self).running_files(cx);
                 self.parts.local.refused.refuse_files(&verdict.files, running, cx);
             }
             if verdict.holds_duties {

@@ -8,7 +8,6 @@ use crate::features::cluster::{self, EnrollmentChange};
 use crate::features::files;
 use crate::io::Outbox;
 use crate::monitor::config::Setback;
-use crate::monitor::refused::running_files;
 use crate::ops::reload::{Answer, review};
 use villein_config::generation::Generation;
 use villein_config::lists::Lists;
@@ -118,7 +117,7 @@ impl Agent {
         // Operations on files are performed in order, so the record is on disk before any restored file.
 
         with_cx!(self, out, |cx| {
-            let failed = running_files(view!(self), cx);
+            let failed = view!(self).running_files(cx);
             self.parts.local.refused.take_back_files(&failed, &generation, paths.clone(), cx);
         });
 

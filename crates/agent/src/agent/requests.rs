@@ -82,9 +82,7 @@ impl Agent {
                 self.parts.status.on_doctor(request, &mut self.parts.doctor, view!(self), cx);
             }),
             Body::Audit(body) => self.audit(id, body.nodes, out),
-            Body::Why(body) => {
-                with_cx!(self, out, |cx| self.parts.why.begin(id, &body.node, view!(self), cx))
-            }
+            Body::Why(body) => self.explain(id, &body.node, out),
             Body::Resolve(body) => {
                 with_cx!(self, out, |cx| self.rpc.resolve(id, body.services, view!(self), cx));
             }
@@ -94,6 +92,10 @@ impl Agent {
             // The protocols forward whatever they do not answer themselves.
             _ => self.respond(id, Response::Done(Err(refusal::UNSUPPORTED_COMMAND.to_owned())), out),
         }
+    }
+
+    fn explain(&mut self, id: RequestId, node: &Text, out: &mut Outbox) {
+        with_cx!(self, out, |cx| self.parts.why.begin(id, node, view!(self), cx));
     }
 
     fn on_host_shutdown(&mut self, id: RequestId, out: &mut Outbox) {

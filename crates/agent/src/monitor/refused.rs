@@ -7,7 +7,6 @@
 
 use crate::cx::Cx;
 use crate::cx::state_file::StateFile;
-use crate::view::View;
 use serde::{Deserialize, Serialize};
 use villein_config::entry::file::FileRule;
 use villein_config::generation::{Generation, Withdrawn};
@@ -213,15 +212,6 @@ impl Refused {
         native::append(&Stored { files, duties }, &mut file);
         file
     }
-}
-
-/// The entries and templates in effect. Until the generated files have started, only the copy has templates.
-pub(crate) fn running_files(view: View<'_>, cx: &Cx<'_>) -> FileSet {
-    let (files, copy) = (view.features.files.report(), view.local.refused.files());
-    FileSet::new(cx.settings.dynamic.files.iter().map(|rule| {
-        let path = &rule.plan.path;
-        (rule, files.template_in_use(path).or_else(|| copy?.template(path)).cloned())
-    }))
 }
 
 /// Decodes a file and encodes it again, for the fuzzer. `None` if the file is damaged.

@@ -17,7 +17,6 @@ use super::preview::{Answer, Preview};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, SignalStep};
 use crate::cx::ids::FileOwner;
-use crate::monitor::refused::running_files;
 use crate::view::View;
 use std::collections::BTreeMap;
 use villein_config::entry::file::Source;
@@ -257,7 +256,7 @@ fn uphold_refusals(verdict: &mut Verdict, view: View<'_>, cx: &Cx<'_>) {
 
 /// An agent that is starting runs nothing that a change could harm.
 fn needs_preview(verdict: &Verdict, plan: &Plan, view: View<'_>, cx: &Cx<'_>) -> bool {
-    let changes_files = !verdict.holds_files && running_files(view, cx).is_changed_by(&verdict.files);
+    let changes_files = !verdict.holds_files && view.running_files(cx).is_changed_by(&verdict.files);
     let changes_duties = !verdict.holds_duties && plan.dynamic.duties != cx.settings.dynamic.duties;
     view.features.files.report().is_running() && (changes_files || changes_duties)
 }
