@@ -209,6 +209,31 @@ fn a_client_that_does_not_read_loses_the_latest_events_and_gets_the_rest_later()
     assert_eq!(names(&records(&lab.take(1))), ["later"]);
 }
 
+/// The events behind a gap are released within one input, so even the quickest client reads nothing between them.
+#[test]
+fn a_stream_has_room_for_all_events_that_can_wait_behind_a_gap() {
+    let mut config = config();
+    // Only the native dialect has long events.
+    config.node.native = true;
+    let mut lab = Lab::new(config);
+    lab.client(1);
+    lab.client(2);
+    lab.request(1, 5, &stream("user"));
+    lab.take(1);
+
+    lab.drains = false;
+    let burst = villein_core::limits::EVENTS_UNDER_WAY + 1;
+    for _ in 0..burst {
+        let event = UserEvent { name: "e".into(), payload: Some(vec![b'x'; 65_000]), coalesce: false };
+        lab.request(2, 1, &Request::Event(event));
+        lab.give(Input::Conn { conn: Conn::Rpc(2), event: ConnEvent::Drained });
+    }
+
+    lab.drains = true;
+    lab.give(Input::Conn { conn: Conn::Rpc(1), event: ConnEvent::Drained });
+    assert_eq!(names(&records(&lab.take(1))).len(), burst);
+}
+
 #[test]
 fn a_client_of_watch_misses_nothing_or_loses_its_connection() {
     let mut config = config();

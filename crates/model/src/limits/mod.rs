@@ -164,11 +164,10 @@ pub const RPC_BACKLOG_RECORDS: usize = 512;
 /// members from then on.
 pub const RPC_BACKLOG_MEMBER_RECORDS: usize = 2 * RPC_BACKLOG_RECORDS;
 
-/// Bytes of records that wait for one connection: several member events of a large cluster.
-pub const RPC_BACKLOG_BYTES: usize = 4 << 20;
+/// Bytes by which one connection may be behind. The node releases up to 256 events of 64 KiB at once when a gap closes, and no
+/// client can read between them. The longest list of members fits too.
+pub const RPC_BACKLOG_BYTES: usize = 17 << 20;
 
-/// Bytes by which a client of `watch` may be behind: the longest list of members, or a burst of 256 long events.
-pub const RPC_WATCH_BYTES: usize = 16 << 20;
 
 /// Bytes of records that wait for all clients with full access, and for all others: a few slow readers in the worst case.
 /// Without this bound, clients that subscribe and never read could fill a GiB.

@@ -11,7 +11,7 @@ use super::session::{Outcome, Session, encoded};
 use crate::cx::Cx;
 use villein_core::member::{Event, Member, MemberEventKind};
 use villein_model::account::Account;
-use villein_model::limits::RPC_WATCH_BYTES;
+use villein_model::limits::RPC_BACKLOG_BYTES;
 use villein_model::records;
 use villein_model::service::Instance;
 use villein_rpc::Record;
@@ -28,7 +28,7 @@ pub(super) struct Watch {
 impl Session {
     /// Whether the client has a watch, and is not too far behind. No record of any of its requests is dropped then.
     pub(super) fn keeps_up(&self) -> bool {
-        self.watch.is_some() && self.output.unread() <= RPC_WATCH_BYTES
+        self.watch.is_some() && self.output.unread() <= RPC_BACKLOG_BYTES
     }
 
     /// Begins with all members.
