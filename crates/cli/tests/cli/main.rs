@@ -1,6 +1,6 @@
 //! The everyday tests of the binary: flags, input files, startup, `lock`, and real agents on loopback.
 //!
-//! They need no root, no third-party program and no io_uring, and none of them is slow. All others are in `tests/system`.
+//! They need no root, no third-party program and no io_uring, and none of them is slow. All others are in `crates/e2e`.
 //! Tests run in parallel, so each has its own loopback addresses.
 
 /// Makes a test `smol::NAME` from each function that takes a `Runtime`.

@@ -176,7 +176,7 @@ fn every_golden_transcript_is_replayed() {
             let recording = format!("{dir}/{}", name.strip_suffix(".ours").unwrap_or(&name));
             let row = replayed.split(&format!("\n| {recording} | `")).nth(1);
             let row = row.unwrap_or_else(|| panic!("no row about {recording}"));
-            let source = page(&format!("crates/cli/tests/{}", row.split('`').next().unwrap_or_default()));
+            let source = page(&format!("crates/{}", row.split('`').next().unwrap_or_default()));
             assert!(
                 source.contains(&format!("\"{recording}\"")),
                 "{recording} is not replayed where the table says"

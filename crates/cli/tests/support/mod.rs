@@ -1,4 +1,4 @@
-//! Starts and watches real processes. Both test binaries compile this module, and use all of it.
+//! Starts and watches real processes. The tests of `cli` and those of `e2e` compile this module.
 
 pub(crate) mod descendants;
 pub(crate) mod host;
