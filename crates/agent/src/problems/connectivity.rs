@@ -1,17 +1,13 @@
 //! Problems with this agent's addresses, and the reasons why it cannot reach its cluster.
 
-use super::reports::gathered::Gathered;
 use crate::cx::Cx;
-use crate::cx::fanout::NoAnswer;
 use crate::features::cluster::{JoinFailure, JoinFailureKind};
 use crate::view::View;
-use villein_core::exchange_error::ExchangeError;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_model::contact::{ConnectFailure, StaleReason, missing_members};
 use villein_model::limits::FIRST_CONTACT;
-use villein_model::presence::Presence;
-use villein_model::problem::{Code, Placed, Problem, Severity, kind, listed};
+use villein_model::problem::{Code, Problem, Severity, listed};
 use villein_model::remedy::{self, Remedy};
 
 /// Most hosts that a remedy names in one command.
@@ -45,76 +41,6 @@ pub(crate) fn minority(cx: &Cx<'_>) -> Option<Problem> {
     let remedy = remedy::minority();
     (cx.stale.is_none() && failed > alive && cx.node.others_live())
         .then(|| Problem::new(Code::HostInMinority, &what, remedy))
-}
-
-/// On an agent that has lost all others one by one, replaces their failures with one problem of its own, because nobody can
-/// confirm them. Its member list stays in use, or the last host of a site would keep sending traffic to the dead ones.
-pub(super) fn withhold_blame(problems: &mut Vec<Placed>, cx: &Cx<'_>) {
-    let is_failure = |(_, problem): &Placed| problem.code == Code::HostFailed;
-    let failed = problems.iter().filter(|placed| is_failure(placed));
-    let mut names: Vec<_> = failed.map(|(name, _)| name.clone()).collect();
-    // In a pair, the failure of the other host is believed. A new host may know only one of many, but has their addresses.
-    let is_pair = names.len() == 1 && cx.settings.retry_join.len().max(cx.settings.start_join.len()) <= 2;
-    if cx.node.others_live() || names.is_empty() || is_pair {
-        return;
-    }
-    names.sort();
-    let why = format!("either this host is partitioned, or {} failed", listed(&names));
-    let problem = Problem::new(Code::HostAlone, "reaches no other member", remedy::minority());
-    // A voter that had left may be back by now.
-    let is_other_voter =
-        |(host, problem): &Placed| problem.kind() == kind::VOTER && **host != *cx.node.name();
-    problems.retain(|placed| !is_failure(placed) && !is_other_voter(placed));
-    problems.push((cx.node.name().into(), problem.because(&why)));
-}
-
-/// Replaces what unanswered calls seem to show with one problem of this host, if datagrams prove that the other hosts run. Leases and
-/// the store's heartbeats need no TCP, so the quorum may well hold.
-pub(super) fn doubt_own_tcp(problems: &mut Vec<Placed>, gathered: &Gathered, cx: &Cx<'_>) {
-    let has_timed_out = |name: &Text| {
-        let is_timeout = matches!(
-            gathered.reports.get(name),
-            Some(Err(NoAnswer::TimedOut | NoAnswer::Lost(ExchangeError::ConnectTimedOut)))
-        );
-        is_timeout && Presence::of(name, cx.node).is_alive()
-    };
-    let hears_datagrams = cx
-        .node
-        .last_heard()
-        .is_some_and(|at| gathered.at.since(at) <= cx.settings.node.profile.probe_interval);
-    let reaches_none =
-        hears_datagrams && gathered.reports.len() > 1 && gathered.reports.values().all(Result::is_err);
-    let replicas =
-        gathered.voters.iter().filter(|voters| voters.is_observed).flat_map(|voters| &voters.voters);
-    let working: Vec<&Text> =
-        replicas.filter(|voter| voter.why.is_empty()).map(|voter| &voter.node).collect();
-    let unreached: Vec<Text> = gathered
-        .reports
-        .keys()
-        .filter(|name| has_timed_out(name) && (reaches_none || working.contains(name)))
-        .cloned()
-        .collect();
-    let is_unreached = |name: &Text| unreached.binary_search(name).is_ok();
-
-    let voters = &gathered.summary.duties.voters;
-    let votes = voters.iter().filter(|voter| voter.votes).count();
-    let unknown = voters.iter().filter(|voter| is_unreached(&voter.node)).count();
-    let hides_quorum = (votes..votes + unknown).contains(&(voters.len() / 2));
-    if unreached.is_empty() || !(reaches_none || hides_quorum) {
-        return;
-    }
-    problems.retain(|(host, problem)| match problem.kind() {
-        kind::QUORUM | kind::NO_HOLDER => !hides_quorum,
-        kind::SILENT | kind::VOTER => !is_unreached(host),
-        _ => true,
-    });
-    let what =
-        if hides_quorum { "cannot check the quorum and the duties" } else { "cannot check the other hosts" };
-    let problem = Problem::new(Code::HostTcpBlocked, what, remedy::lost_tcp());
-    problems.push((
-        cx.node.name().into(),
-        problem.because(&format!("UDP works, but TCP to {} gets no answer", listed(&unreached))),
-    ));
 }
 
 /// Why this agent is without its cluster, as exactly as that is known.
@@ -235,6 +161,7 @@ fn remedy_for_join(kind: &JoinFailureKind) -> Remedy {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use villein_core::exchange_error::ExchangeError;
 
     #[test]
     fn each_failure_of_a_join_has_its_remedy() {

@@ -1,5 +1,6 @@
 //! Problems of duties and their voters, and the moves of duties.
 
+use super::reach::Reach;
 use crate::cx::Cx;
 use crate::features::duties::Summary;
 use crate::records::history::ChangeKind;
@@ -13,9 +14,9 @@ use villein_model::problem::{Age, Code, Placed, Problem, Severity, listed};
 use villein_model::remedy;
 use villein_model::status_items::item;
 use villein_model::text::time::span;
-use villein_rpc::response::{Duty, StatusItem, VoterState};
+use villein_rpc::response::{Duty, StatusItem, Stuck, VoterState};
 
-pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
+pub(super) fn problems(summary: &Summary, reach: &Reach, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let Summary { duties, starting_voters, without_standby, foreign_holders, .. } = summary;
     let mut found = of_elections(summary);
 
@@ -26,7 +27,7 @@ pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Pl
     // Work goes on while voters are restarted, though they cannot say so.
     let is_passing = (votes..votes + starting).contains(&(duties.voters.len() / 2));
     let own = || cx.node.name().into();
-    if !duties.voters.is_empty() && votes + starting <= duties.voters.len() / 2 {
+    if reach.sees_quorum() && !duties.voters.is_empty() && votes + starting <= duties.voters.len() / 2 {
         let what = format!("lost: {votes} of {} voters available", duties.voters.len());
         let remedy = super::voters::quorum_remedy(&duties.voters, cx);
         found.push((own(), Problem::new(Code::QuorumLost, &what, remedy)));
@@ -51,32 +52,47 @@ pub(super) fn problems(summary: &Summary, view: View<'_>, cx: &Cx<'_>) -> Vec<Pl
         found.push((host.clone(), problem.of(name.to_string())));
     }
 
-    for Duty { name, holders, why, stuck: hosts, .. } in &duties.leases {
+    for Duty { name, holders, why, .. } in &duties.leases {
         let needs_quorum = !summary.without_quorum.contains(name);
-        if holders.is_empty() && !(needs_quorum && duties.voters.is_empty()) {
+        if holders.is_empty() && reach.sees_quorum() && !(needs_quorum && duties.voters.is_empty()) {
             let problem = vacancy(name, summary, is_passing && needs_quorum, view, cx);
             found.extend(
                 problem.map(|problem| (own(), problem.of(name.to_string()).because(&why.to_string()))),
             );
         }
-        found.extend(
-            hosts.iter().map(|host| (host.node.clone(), stuck(&name.to_string(), &host.why.to_string()))),
-        );
     }
 
     // A voter that has failed, or is expected back, has its line already.
     let has_own_line = |voter: &VoterState| {
         matches!(Presence::of(&voter.node, cx.node), Presence::Restarting | Presence::Away | Presence::Failed)
     };
-    for voter in
-        duties.voters.iter().filter(|voter| !voter.votes && !is_starting(voter) && !has_own_line(voter))
-    {
+    for voter in duties.voters.iter().filter(|voter| !voter.votes) {
+        if is_starting(voter) || has_own_line(voter) || !reach.sees_voter(&voter.node, cx) {
+            continue;
+        }
         let remedy = match cx.voters.managed() {
             Some(_) => remedy::missing_voter(),
             None => remedy::missing_static_voter(),
         };
         let finding = Problem::new(Code::VoterUnavailable, "voter unavailable", remedy);
         found.push((voter.node.clone(), finding.because(&voter.why.to_string())));
+    }
+    found
+}
+
+/// The stuck duties that only the voters know of, because their hosts have not answered the survey.
+pub(super) fn unreported_stuck(summary: &Summary, reported: &[Placed]) -> Vec<Placed> {
+    let mut found = Vec::new();
+    for duty in &summary.duties.leases {
+        for Stuck { node, why } in &duty.stuck {
+            let name = duty.name.to_string();
+            let is_same = |(host, problem): &Placed| {
+                problem.code == Code::DutyStuck && host == node && problem.name == name
+            };
+            if !reported.iter().any(is_same) {
+                found.push((node.clone(), stuck(&name, &why.to_string())));
+            }
+        }
     }
     found
 }

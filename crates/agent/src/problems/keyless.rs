@@ -7,9 +7,10 @@ use crate::cx::Cx;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::member::MemberHead;
+use villein_core::text::Text;
 use villein_model::limits::PROBLEM_NAMES;
 use villein_model::presence::Presence;
-use villein_model::problem::{Code, Dependency, Placed, Problem, Severity};
+use villein_model::problem::{Code, Dependency, Problem, Severity};
 use villein_model::remedy::{self, argument};
 use villein_model::text::escape;
 
@@ -50,21 +51,23 @@ fn note(member: &[u8]) -> Problem {
         .depending_on([Dependency::Member(member.into())])
 }
 
-/// Makes those notes the reason and the remedy of the hosts' failures.
-pub(super) fn merge(found: &mut Vec<Placed>) {
-    let mut notes = BTreeMap::new();
-    for (_, note) in
-        found.extract_if(.., |(_, problem)| problem.code == Code::KeyMissing && !problem.is_fault())
-    {
+/// Those notes, by the member that each is about.
+#[derive(Debug, Default)]
+pub(super) struct KeylessHosts(BTreeMap<Text, Problem>);
+
+impl KeylessHosts {
+    pub(super) fn add(&mut self, note: Problem) {
         if let [Dependency::Member(host)] = &note.dependencies[..] {
-            notes.insert(host.clone(), note);
+            self.0.insert(host.clone(), note);
         }
     }
 
-    for (host, failure) in found.iter_mut().filter(|(_, problem)| problem.code == Code::HostFailed) {
-        if let Some(note) = notes.remove(host) {
-            failure.why = note.why;
-            failure.remedy = note.remedy;
+    /// The failure of a host, with the reason and the remedy of the note about that host if there is one.
+    pub(super) fn with_reason(&self, host: &Text, mut failure: Problem) -> Problem {
+        if let Some(note) = self.0.get(host) {
+            failure.why.clone_from(&note.why);
+            failure.remedy.clone_from(&note.remedy);
         }
+        failure
     }
 }

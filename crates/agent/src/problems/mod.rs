@@ -16,6 +16,7 @@ pub(crate) mod duties;
 pub(crate) mod host;
 pub(crate) mod instances;
 pub(crate) mod keyless;
+mod reach;
 pub(crate) mod reports;
 pub(crate) mod site_failure;
 pub(crate) mod sites;

@@ -1,9 +1,9 @@
 //! The problems of sites, from the [site checks](crate::monitor::sites) of all hosts.
 //!
 //! Each host reports what it has seen, also that a request passes: only that proves a repair. Invariant: however many hosts
-//! check a site, it has either one problem, or one for each failing host of its duty.
+//! check a site, it has at most one problem for its address, and one for each failing host of its duty.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::reports::gathered::Gathered;
 use super::site_failure;
@@ -105,13 +105,11 @@ fn failure(code: Code, place: &str, verdict: Verdict<'_>, remedy: Remedy, cx: &C
     }
 }
 
-/// Replaces what the observers have reported by one problem for each site, or for each of its hosts.
-pub(super) fn merge(found: &mut Vec<Placed>, cx: &Cx<'_>) {
+/// One problem for each failing site and for each of its failing hosts, from what all observers have reported.
+pub(super) fn of_cluster(reported: Vec<Placed>, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let mut of_sites = BTreeMap::<String, Problem>::new();
     let mut of_hosts = BTreeMap::<(String, Text), Problem>::new();
-    let is_of_site =
-        |(_, problem): &mut Placed| matches!(problem.code, Code::SiteDown | Code::SiteHostFailing);
-    for (_, problem) in found.extract_if(.., is_of_site) {
+    for (_, problem) in reported {
         if let [Dependency::Member(host)] = &problem.dependencies[..] {
             of_hosts.entry((problem.name.clone(), host.clone())).or_insert(problem);
         } else if of_sites.get(&problem.name).is_none_or(|known| problem.severity < known.severity) {
@@ -119,18 +117,31 @@ pub(super) fn merge(found: &mut Vec<Placed>, cx: &Cx<'_>) {
         }
     }
 
-    // The duty's own check may have noticed the same, and a drain may have begun since the report.
-    let lost_standbys: BTreeSet<&Text> = found
-        .iter()
-        .filter(|(_, problem)| problem.code == Code::DutyNoStandby)
-        .map(|(host, _)| host)
-        .collect();
-    of_hosts.retain(|(site, host), _| {
-        !of_sites.contains_key(site) && !lost_standbys.contains(host) && serving_member(host, cx).is_some()
-    });
+    let mut found: Vec<Placed> =
+        of_sites.into_values().map(|problem| (cx.node.name().into(), problem)).collect();
+    for ((site, host), problem) in of_hosts {
+        // A drain may have begun since the report.
+        if serving_member(&host, cx).is_some() {
+            let duty = duty_of(&site, &host, view);
+            found.push((host, problem.served_by(duty.map(ToString::to_string))));
+        }
+    }
+    found
+}
 
-    found.extend(of_sites.into_values().map(|problem| (cx.node.name().into(), problem)));
-    found.extend(of_hosts.into_iter().map(|((_, host), problem)| (host, problem)));
+/// The duty for which a site is requested on this host. Reports do not name it, and a wrong guess would let the problem of
+/// one duty silence the site of another. So an agent that lacks the check knows it only if the host has no other duty.
+fn duty_of<'a>(site: &str, host: &Text, view: View<'a>) -> Option<&'a Text> {
+    if let Some(own) = view.sites.iter().find(|own| own.name() == site) {
+        return own.check.duty.as_ref();
+    }
+
+    let duties = view.features.duties.report();
+    let offered: Vec<&Text> = duties.offered().filter(|duty| duties.is_offered_by(duty, host)).collect();
+    match offered[..] {
+        [only] => Some(only),
+        _ => None,
+    }
 }
 
 /// The results of this host's checks.

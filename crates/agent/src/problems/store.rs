@@ -1,5 +1,6 @@
 //! Whether the store works, by what its leader has seen of its entries. Live agents prove nothing.
 
+use super::reach::Reach;
 use super::reports::gathered::Gathered;
 use crate::cx::Cx;
 use crate::features::store::Obstacle;
@@ -67,27 +68,27 @@ fn of_change(view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {
     Some(problem.aged(Age::For(time.as_secs())))
 }
 
-/// Adds what the answer of the leader shows, or the lack of one.
-pub(super) fn complete(found: &mut Vec<Placed>, gathered: &Gathered, cx: &Cx<'_>) {
+/// What the answer of the leader shows, or the lack of one.
+pub(super) fn of_cluster(gathered: &Gathered, reach: &Reach, cx: &Cx<'_>) -> Vec<Placed> {
     let is_recovering =
         cx.voters.managed().is_some_and(|(list, _)| matches!(list.phase, Phase::Recovering(_)));
-    let Some(voters) = gathered.voters.as_ref().filter(|_| !is_recovering) else { return };
+    let Some(voters) = gathered.voters.as_ref().filter(|_| !is_recovering) else { return Vec::new() };
     if voters.leader.is_empty() || voters.stalled > 0 {
-        return found.push((cx.node.name().into(), stopped(voters, cx)));
+        return vec![(cx.node.name().into(), stopped(voters, cx))];
     }
+
+    let mut found = Vec::new();
     for voter in &voters.voters {
-        let explains = |(host, problem): &Placed| {
-            *host == voter.node && matches!(problem.code, Code::VoterUnavailable | Code::ReplicaFailed)
-        };
         // A host that has failed, or is expected back, has its line already. One that has just returned is starting its replica.
         let is_up = matches!(Presence::of(&voter.node, cx.node), Presence::Running | Presence::Unconfirmed)
             && !gathered.summary.starting_voters.contains(&voter.node);
-        if voter.silence >= Observation::PATIENCE.as_secs() && is_up && !found.iter().any(explains) {
+        if voter.silence >= Observation::PATIENCE.as_secs() && is_up && reach.sees_voter(&voter.node, cx) {
             let what = format!("its replica has not answered the store's leader, {},", voters.leader);
             let problem = Problem::new(Code::ReplicaUnresponsive, &what, remedy::silent_replica());
             found.push((voter.node.clone(), problem.aged(Age::For(voter.silence))));
         }
     }
+    found
 }
 
 fn stopped(voters: &Voters, cx: &Cx<'_>) -> Problem {

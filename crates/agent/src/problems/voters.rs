@@ -195,24 +195,21 @@ pub(super) fn quorum_remedy(voters: &[VoterState], cx: &Cx<'_>) -> Remedy {
     }
 }
 
-/// Adds what only the reports of all hosts show.
-pub(super) fn complete(found: &mut Vec<Placed>, voters: &[VoterState], cx: &Cx<'_>) {
-    let blocked: Vec<Text> = found
-        .iter()
-        .filter(|(_, problem)| problem.code == Code::VoterListConflict)
-        .map(|(host, _)| host.clone())
-        .collect();
+/// The problem of a quorum that answers, but in which too many voters have reported a conflict with another voter list.
+pub(super) fn blocked_quorum(reported: &[Placed], voters: &[VoterState]) -> Option<Problem> {
+    let conflicts = reported.iter().filter(|(_, problem)| problem.code == Code::VoterListConflict);
+    let blocked: Vec<&Text> = conflicts.map(|(host, _)| host).collect();
     let voting: Vec<&Text> = voters.iter().filter(|voter| voter.votes).map(|voter| &voter.node).collect();
-    if !found.iter().any(|(_, problem)| problem.code == Code::QuorumLost)
-        && voting.len() > voters.len() / 2
-        && voting.iter().filter(|name| !blocked.contains(name)).count() <= voters.len() / 2
-    {
-        let others: Vec<Text> = blocked.iter().filter(|name| !voting.contains(name)).cloned().collect();
-        // Voters of earlier releases report no conflict, and only the warnings of the others name them.
-        found.retain(|(_, problem)| others.is_empty() || problem.code != Code::VoterListConflict);
-        let others = if others.is_empty() { "the other voters".to_owned() } else { listed(&others) };
-        let what = format!("blocked by another voter list on {others}: no duty can start or fail over");
-        let remedy = remedy::blocking_voters(others);
-        found.push((cx.node.name().into(), Problem::new(Code::QuorumBlocked, &what, remedy)));
+    let granting = voting.iter().filter(|voter| !blocked.contains(voter)).count();
+
+    let quorum = voters.len() / 2 + 1;
+    if voting.len() < quorum || granting >= quorum {
+        return None;
     }
+
+    // The voters of the other list report the conflict too.
+    let others: Vec<Text> = blocked.into_iter().filter(|host| !voting.contains(host)).cloned().collect();
+    let others = if others.is_empty() { "the other voters".to_owned() } else { listed(&others) };
+    let what = format!("blocked by another voter list on {others}: no duty can start or fail over");
+    Some(Problem::new(Code::QuorumBlocked, &what, remedy::blocking_voters(others)))
 }

@@ -2,9 +2,10 @@
 
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, cluster, codes, kill, problems, seconds};
-use serde_json::json;
+use serde_json::{Value, json};
 use villein_rpc::Request;
-use villein_rpc::request::{Drain, StatusOf};
+use villein_rpc::duties::GuardReport;
+use villein_rpc::request::{Ability, Drain, Lock, LockState, StatusOf};
 use villein_rpc::response::{HostHealth, Status};
 
 const FLOATING: &str = "192.0.2.100";
@@ -129,4 +130,100 @@ fn site_that_fails_now_and_then_is_a_warning() {
 #[test]
 fn duty_that_no_host_offers_is_a_warning() {
     assert_eq!(refuse(&mut site("vpi"), &[], 1), "odd site-duty-unknown");
+}
+
+/// The duties of the load balancers `n3` and `n4`, each with the connection of its guard. The site belongs to the first.
+const DUTIES: [(&str, u64); 2] = [("vip", CLIENT + 1), ("backup", CLIENT + 2)];
+
+/// `n1` has the site check, `n2` lacks it, and the host at `notifier` has the handler. The test plays the guards.
+fn site_with_guards(duties: &[(&str, u64)], notifier: usize) -> Cluster {
+    let check = json!({"name": "www", "check": format!("http://{FLOATING}/"), "duty": "vip"});
+    let entries: Value =
+        duties.iter().map(|(name, _)| json!({"name": name, "run": "job", "quorum": false})).collect();
+    let mut hosts =
+        [json!({"site_checks": [check]}), json!({}), json!({"duties": entries}), json!({"duties": entries})];
+    hosts[notifier]["event_handlers"] = json!(["problem=notify"]);
+
+    let mut cluster = cluster(&hosts);
+    cluster.hosts[0].ports.insert(80, "HTTP/1.1 200 OK");
+    for at in [2, STANDBY.1] {
+        for &(name, guard) in duties {
+            let status = json!({"work": 1, "has_no_quorum": true}).to_string();
+            let mut bytes = Vec::new();
+            Request::GuardReport(GuardReport { name: name.into(), status: status.into() })
+                .encode(1, &mut bytes);
+            cluster.local_client(at, guard);
+            cluster.client_sends(at, guard, &bytes);
+
+            let lock = Lock { name: name.into(), at_most: 1, wait: true, duty: 1, ..Lock::default() };
+            cluster.request(at, guard, 2, &Request::Lock(lock));
+        }
+        cluster.pass(seconds(35));
+    }
+    assert_eq!(codes(&mut cluster, notifier), "");
+
+    // The duties had no leaders until their guards started.
+    cluster.hosts[notifier].alerts.clear();
+    cluster
+}
+
+/// Breaks one duty on the standby, and then its load balancer. Returns the problems in `status`, and the codes of all alerts.
+fn break_standby(
+    cluster: &mut Cluster,
+    (name, guard): (&str, u64),
+    notifier: usize,
+) -> (Vec<String>, Vec<String>) {
+    let why = "its 'start' command failed".into();
+    let state = LockState { name: name.into(), state: Ability::Unable, why, ..LockState::default() };
+    cluster.request(STANDBY.1, guard, 3, &Request::LockState(state));
+    refuse(cluster, &[STANDBY.0], 70);
+
+    let status: Status =
+        ask_on(cluster, (notifier, CLIENT), &Request::Status(StatusOf::default())).expect("all may ask");
+    let mut problems = Vec::new();
+    for fault in &status.faults {
+        let cause =
+            fault.cause_in(&status.faults).map_or_default(|at| format!(" <- {}", status.faults[at].code));
+        problems.push(format!("{} {}{cause}", fault.code, fault.name));
+    }
+
+    let mut alerts = Vec::new();
+    for (_, input) in &cluster.hosts[notifier].alerts {
+        let message: Value = serde_json::from_str(input).expect("it is JSON");
+        let all = message["alerts"].as_array().expect("a message has alerts");
+        alerts.extend(all.iter().filter_map(|alert| alert["code"].as_str().map(str::to_owned)));
+    }
+    alerts.sort();
+    (problems, alerts)
+}
+
+#[test]
+fn failing_load_balancer_keeps_its_alert_while_another_duty_has_no_standby() {
+    for notifier in [0, 1] {
+        let cluster = &mut site_with_guards(&DUTIES, notifier);
+        let (problems, alerts) = break_standby(cluster, DUTIES[1], notifier);
+        assert_eq!(
+            problems,
+            ["site-host-failing www", "duty-no-standby backup", "duty-cannot-run backup <- duty-no-standby"]
+        );
+        assert_eq!(alerts, ["duty-no-standby", "site-host-failing"]);
+    }
+}
+
+#[test]
+fn failing_load_balancer_is_an_effect_while_its_own_duty_has_no_standby() {
+    // A host without the site check knows the site's duty if the load balancer has no other.
+    for (duties, notifier) in [(&DUTIES[..], 0), (&DUTIES[..1], 1)] {
+        let cluster = &mut site_with_guards(duties, notifier);
+        let (problems, alerts) = break_standby(cluster, DUTIES[0], notifier);
+        assert_eq!(
+            problems,
+            [
+                "site-host-failing www <- duty-no-standby",
+                "duty-no-standby vip",
+                "duty-cannot-run vip <- duty-no-standby"
+            ]
+        );
+        assert_eq!(alerts, ["duty-no-standby"]);
+    }
 }

@@ -294,6 +294,16 @@ fn static_lists_that_block_each_other_name_the_hosts_to_fix() {
     let mut cluster = cluster(&[new.clone(), old.clone(), old, new.clone(), new]);
     cluster.pass(seconds(10));
     assert_has(&problems(&mut cluster, 4), "bad quorum: blocked by another voter list on n2 and n3");
+
+    let status: Status =
+        ask_on(&mut cluster, (4, CLIENT), &Request::Status(StatusOf::default())).expect("all may ask");
+    let conflicts: Vec<u64> = status
+        .faults
+        .iter()
+        .filter(|fault| fault.code == "voter-list-conflict")
+        .map(|fault| fault.cause)
+        .collect();
+    assert!(!conflicts.is_empty() && conflicts.iter().all(|cause| *cause == 1), "{status:?}");
 }
 
 #[test]

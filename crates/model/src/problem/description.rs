@@ -1,7 +1,6 @@
 //! The explanation of a code in plain text, for `villein help CODE` and the web UI.
 
 use super::Code;
-use super::row::Cause;
 
 /// What a problem's code means. Commands and settings are in backticks.
 #[derive(Debug)]
@@ -26,12 +25,11 @@ pub fn codes() -> Vec<&'static str> {
 /// `None` if no problem has this code.
 pub fn describe(code: &str) -> Option<Description> {
     let row = Code::parse(code)?.row();
-    let cause = |(Cause::Anywhere(cause) | Cause::SameHost(cause)): &Cause| cause.row().code;
     Some(Description {
         code: row.code,
         meaning: without_links(row.meaning.trim()),
         severities: row.severities.iter().map(|severity| severity.name()).collect(),
-        causes: row.causes.iter().map(cause).collect(),
+        causes: row.causes.iter().map(|cause| cause.code().row().code).collect(),
         remedies: row.remedies.iter().map(|remedy| with_backticks(remedy)).collect(),
     })
 }

@@ -1,12 +1,12 @@
 //! A problem, in the form that `status`, `doctor`, alerts and the web UI share.
 //!
-//! A problem is a [`Code`] of the [`table`], a name for its subject, and sentences for people. [`causes`] relates problems,
+//! A problem is a [`Code`] of the [`table`], a name for its subject, and sentences for people. [`Causes`] relates problems,
 //! and [`released`] translates those of earlier releases.
 //!
 //! Invariant: no decision depends on the sentences, so they can be reworded freely.
 
 mod acceptance;
-pub mod causes;
+mod causes;
 mod dependency;
 mod description;
 mod page;
@@ -18,6 +18,7 @@ pub mod testing;
 mod tests;
 
 pub use self::acceptance::Acceptance;
+pub use self::causes::Causes;
 pub use self::dependency::Dependency;
 pub use self::description::{Description, codes, describe};
 pub use self::page::reference;
@@ -27,7 +28,7 @@ pub use self::table::Code;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use self::row::{Cause, Row, Subject};
+use self::row::{Row, Subject};
 use crate::alerts::AlertId;
 use crate::limits::{PROBLEM_BACKENDS, PROBLEM_NAMES, PROBLEM_TEXT};
 use crate::remedy::Remedy;
@@ -131,6 +132,8 @@ pub struct Problem {
     /// Whether it is information only because the operator has accepted it.
     pub is_accepted: bool,
     is_of_elected_duty: bool,
+    /// The duty that serves its site, if that is known. Reports do not carry it.
+    site_duty: Option<String>,
     what: String,
     /// Evidence, such as the output of a command; may be empty.
     pub why: String,
@@ -166,6 +169,7 @@ impl Problem {
             severity: code.row().severities[0],
             is_accepted: false,
             is_of_elected_duty: false,
+            site_duty: None,
             what: what.to_owned(),
             why: String::new(),
             remedy: remedy.into(),
@@ -184,6 +188,12 @@ impl Problem {
     /// Says whether the duty that it is about elects its leader without a quorum.
     pub fn elected(self, is_of_elected_duty: bool) -> Problem {
         Problem { is_of_elected_duty, ..self }
+    }
+
+    /// Names the duty that serves the site that it is about.
+    pub fn served_by(self, site_duty: Option<String>) -> Problem {
+        debug_assert_eq!(self.row().subject, Subject::Site);
+        Problem { site_duty, ..self }
     }
 
     pub fn with_severity(self, severity: Severity) -> Problem {
@@ -240,10 +250,12 @@ impl Problem {
         self.row().subject.label(&self.name)
     }
 
-    fn possible_causes(&self) -> impl Iterator<Item = Cause> {
-        // Such a duty needs neither the voters nor the store.
-        let applies = |cause: &Cause| !self.is_of_elected_duty || matches!(cause, Cause::SameHost(_));
-        self.row().causes.iter().copied().filter(applies)
+    /// The duty that it is about, or that serves its site.
+    fn duty(&self) -> Option<&str> {
+        match self.row().subject {
+            Subject::Duty | Subject::DutyOfHost => Some(&self.name),
+            _ => self.site_duty.as_deref(),
+        }
     }
 
     /// Identifies the alert about this problem of a host. The host is empty for the cluster.

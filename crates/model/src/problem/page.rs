@@ -21,10 +21,7 @@ fn entry(code: Code) -> String {
         vec![format!("**Severity:** {}. **Subject:** {}.", severities.join(" or "), subject(row.subject))];
 
     if !row.causes.is_empty() {
-        let link = |(Cause::Anywhere(cause) | Cause::SameHost(cause)): &Cause| {
-            format!("[{0}](#{0})", cause.row().code)
-        };
-        let links: Vec<String> = row.causes.iter().map(link).collect();
+        let links: Vec<String> = row.causes.iter().copied().map(link).collect();
         facts.push(format!("**Possible causes:** {}.", links.join(", ")));
     }
 
@@ -44,6 +41,15 @@ fn entry(code: Code) -> String {
     facts.extend(maintenance.map(|rule| format!("**Notification:** {rule}.")));
 
     format!("### {}\n\n{}\n\n- {}", row.code, row.meaning.trim(), facts.join("\n- "))
+}
+
+fn link(cause: Cause) -> String {
+    let condition = match cause {
+        Cause::Anywhere(_) | Cause::SameHost(_) => "",
+        Cause::SameSubject(_) => " with the same subject",
+        Cause::SameHostAndDuty(_) => " of the same host and duty",
+    };
+    format!("[{0}](#{0}){condition}", cause.code().row().code)
 }
 
 fn subject(subject: Subject) -> &'static str {

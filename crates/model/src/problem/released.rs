@@ -205,6 +205,7 @@ impl ReleasedProblem {
             severity: self.severity,
             is_accepted: coding.is_accepted,
             is_of_elected_duty: ELECTED.contains(&&*self.remedy),
+            site_duty: None,
             what: coding.what.unwrap_or(self.what),
             why: self.why,
             remedy: coding.remedy.unwrap_or(self.remedy),

@@ -17,13 +17,13 @@ pub struct Row {
     pub scope: Scope,
     /// The problems that this one can follow from, the deepest first.
     pub causes: &'static [Cause],
-    /// The problems during which this one cannot be observed.
+    /// The problems during which this one cannot be observed, so that its absence proves no repair.
     pub hidden_by: &'static [Code],
     pub maintenance: Maintenance,
     pub repair: Repair,
     /// Problems with the same kind and subject are normally stages of one alert, so that a problem which gets worse does not
     /// end. A problem that can exist beside them needs its own alert.
-    pub(crate) has_own_alert: bool,
+    pub has_own_alert: bool,
 }
 
 impl Row {
@@ -121,12 +121,28 @@ pub enum Scope {
     Cluster,
 }
 
+/// Where a problem must exist to explain another one, its effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// This problem, wherever it is critical.
+    /// On any host and with any subject, but it must be critical.
     Anywhere(Code),
-    /// This problem, on each host that has the effect.
+    /// On each host that has the effect.
     SameHost(Code),
+    /// On any host, with the subject of the effect.
+    SameSubject(Code),
+    /// On each host that has the effect, and about the duty of the effect.
+    SameHostAndDuty(Code),
+}
+
+impl Cause {
+    pub fn code(self) -> Code {
+        match self {
+            Cause::Anywhere(code)
+            | Cause::SameHost(code)
+            | Cause::SameSubject(code)
+            | Cause::SameHostAndDuty(code) => code,
+        }
+    }
 }
 
 /// Whose planned maintenance explains a problem, so that no notification is sent.
@@ -150,7 +166,7 @@ pub enum Maintenance {
 
 impl Maintenance {
     /// Whether maintenance of the host that has the problem can explain it.
-    pub(crate) const fn refers_to_host(self) -> bool {
+    pub const fn refers_to_host(self) -> bool {
         matches!(
             self,
             Maintenance::OfHost | Maintenance::OfRestart | Maintenance::OfSources | Maintenance::OfBootstrap

@@ -5,7 +5,7 @@
 //!
 //! Invariant: a released row keeps its code, kind and subject.
 
-use super::row::Cause::{Anywhere, SameHost};
+use super::row::Cause::{Anywhere, SameHost, SameHostAndDuty, SameSubject};
 use super::row::Maintenance::{Never, OfBootstrap, OfInstances, OfRestart, OfSources, OfVoters};
 use super::row::Scope::{Cluster, Remote};
 use super::row::{Cause, Repair, Row, Subject};
@@ -85,6 +85,24 @@ const NO_STANDBY: &[Cause] = &[
     SameHost(Code::HostFailed),
 ];
 
+/// The problem of a duty quotes the reasons of its hosts, so those need no alert of their own.
+const DUTY_PROBLEM: &[Cause] = &[
+    SameSubject(Code::DutyNoLeader),
+    SameHostAndDuty(Code::DutyStuck),
+    SameHostAndDuty(Code::DutyNoStandby),
+];
+
+/// The problem of a voter says whether its agent answers.
+const SILENT_VOTER: &[Cause] = &[SameHost(Code::VoterUnavailable)];
+
+const SILENT_REPLICA: &[Cause] = &[
+    Anywhere(Code::QuorumLost),
+    Anywhere(Code::QuorumBlocked),
+    Anywhere(Code::StoreAwaited),
+    SameHost(Code::VoterUnavailable),
+    SameHost(Code::ReplicaFailed),
+];
+
 problems! {
     "Hosts" {
         /// A host does not answer, or is not back in time after a restart or reboot. Gossip forgets a failed host after
@@ -93,11 +111,12 @@ problems! {
             scope: Remote, maintenance: Never, repair: Repair::HostAlive;
         /// A host has failed and recovered three times in the last hour.
         HostFlapping = "host-flapping": Warning, FLAPPING, Host, [flapping_host],
-            scope: Remote, hidden_by: &[Code::AgentStalled, Code::AgentOverloaded], repair: Repair::HostAlive;
+            scope: Remote, causes: &[SameHost(Code::AgentStalled), SameHost(Code::AgentOverloaded)], repair: Repair::HostAlive;
         /// Gossip lists a host as alive, but its agent has not answered the request for its status.
-        HostUnresponsive = "host-unresponsive": Warning | Critical, SILENT, Host, [unresponsive_host], scope: Remote;
+        HostUnresponsive = "host-unresponsive": Warning | Critical, SILENT, Host, [unresponsive_host],
+            scope: Remote, causes: SILENT_VOTER;
         /// The agent that collects the status has too many open connections to ask this host.
-        HostNotAsked = "host-not-asked": Warning, SILENT, Host, [not_asked], scope: Remote;
+        HostNotAsked = "host-not-asked": Warning, SILENT, Host, [not_asked], scope: Remote, causes: SILENT_VOTER;
         /// An agent has not joined its cluster, or is partitioned from it. It does not trust its member list. For five seconds
         /// after a restart, this is only a warning.
         HostIsolated = "host-isolated": Critical | Warning, CONTACT, Host, [
@@ -252,7 +271,7 @@ problems! {
             scope: Cluster, maintenance: Never, repair: Repair::SiteAnswers;
         /// A site answers at its address, but not on one host of its duty. A failover to that host would take the site down.
         SiteHostFailing = "site-host-failing": Warning, SITE, Site, [failing_site_host],
-            scope: Remote, repair: Repair::SiteAnswers;
+            scope: Remote, causes: &[SameSubject(Code::SiteDown), SameHostAndDuty(Code::DutyNoStandby)], repair: Repair::SiteAnswers;
         /// A site check names a duty that no host offers, so it requests no load balancer at its own address.
         SiteDutyUnknown = "site-duty-unknown": Warning, SETTINGS, Site, [unknown_site_duty];
     }
@@ -334,9 +353,10 @@ problems! {
             scope: Cluster, maintenance: Never, repair: Repair::DutyHasLeader;
         /// A host cannot run a duty. A failing command or a frozen guard is a warning, and a failing check is only information.
         DutyCannotRun = "duty-cannot-run": Warning | Info, DUTY, Duty, [blocked_duty],
-            hidden_by: &[Code::DutyStuck], repair: Repair::HostInService;
+            causes: DUTY_PROBLEM, hidden_by: &[Code::DutyStuck], repair: Repair::HostInService;
         /// The leader of a duty fails a `may_fail` check, and no other host both passes it and can start the duty.
-        DutyLeaderUnhealthy = "duty-leader-unhealthy": Warning, DUTY, Duty, [unhealthy_leader], repair: Repair::DutyHasLeader;
+        DutyLeaderUnhealthy = "duty-leader-unhealthy": Warning, DUTY, Duty, [unhealthy_leader],
+            causes: DUTY_PROBLEM, repair: Repair::DutyHasLeader;
         /// A floating address has [stopped answering a standby](duties.md#an-address-that-does-not-answer), although
         /// the duty has a leader. The network port of either host may be dead.
         DutyAddressUnreachable = "duty-address-unreachable": Warning, DUTY, Duty, [unreachable_address],
@@ -350,7 +370,8 @@ problems! {
         /// A host cannot stop a duty, so it keeps the lease.
         DutyStuck = "duty-stuck": Critical, STUCK, Duty, [stuck_duty], maintenance: Never;
         /// The guard of a duty's leader does not respond.
-        DutyUnsupervised = "duty-unsupervised": Critical, STUCK, Duty, [hung_guard], maintenance: Never, has_own_alert: true;
+        DutyUnsupervised = "duty-unsupervised": Critical, STUCK, Duty, [hung_guard],
+            causes: &[SameHostAndDuty(Code::DutyStuck)], maintenance: Never, has_own_alert: true;
         /// Several hosts lead a duty [without a quorum](../guides/two-hosts.md), because they do not hear each other.
         DutySeveralLeaders = "duty-several-leaders": Critical, CONFLICT, Duty, [several_leaders],
             scope: Remote, maintenance: Never, has_own_alert: true;
@@ -388,7 +409,8 @@ problems! {
         /// An agent cannot read its file with the list of voters.
         VoterListUnreadable = "voter-list-unreadable": Critical, VOTERS, Host, [unreadable_voter_list], has_own_alert: true;
         /// The `lease_voters` of this voter differ from those of another voter.
-        VoterListConflict = "voter-list-conflict": Warning, VOTERS, Part("lease_voters"), [different_voters];
+        VoterListConflict = "voter-list-conflict": Warning, VOTERS, Part("lease_voters"), [different_voters],
+            causes: &[Anywhere(Code::QuorumBlocked)];
         /// A host still has `lease_voters`, although the cluster manages its voters.
         VoterListObsolete = "voter-list-obsolete": Warning, VOTERS, Host, [obsolete_voters], has_own_alert: true;
         /// A change of the voters has been waiting for two minutes.
@@ -443,7 +465,7 @@ problems! {
         ReplicaFailed = "replica-failed": Warning, VOTERS, Host, [failed_replica], has_own_alert: true;
         /// A voter's agent runs, but its replica does not answer the store's leader.
         ReplicaUnresponsive = "replica-unresponsive": Warning, VOTER, Host, [silent_replica],
-            scope: Remote, causes: NO_QUORUM, hidden_by: &[Code::ReplicaFailed], repair: Repair::StoreCommits;
+            scope: Remote, causes: SILENT_REPLICA, repair: Repair::StoreCommits;
         /// A replica is more than 5 s behind the store's leader.
         ReplicaLagging = "replica-lagging": Warning, STORE, Part("the store"), [lagging_replica],
             scope: Cluster, maintenance: OfVoters, has_own_alert: true, repair: Repair::StoreCommits;

@@ -1,7 +1,6 @@
 use crate::problem::testing::{examples, report, reworded};
 use std::collections::BTreeSet;
 
-use super::row::Cause;
 use super::*;
 use crate::peer::{HostReport, PeerMessage};
 use proptest::prelude::*;
@@ -27,7 +26,7 @@ fn rewording_changes_no_folding_and_no_alert_id() {
     let effects = |all: &[Problem]| {
         let pairs = all.iter().flat_map(|cause| all.iter().map(move |effect| [cause, effect]));
         pairs
-            .map(|pair| causes::of(pair.into_iter().map(|problem| (&host[..], problem)))[1])
+            .map(|pair| Causes::new(pair.into_iter().map(|problem| (&host[..], problem))).roots()[1])
             .collect::<Vec<_>>()
     };
     let expected = effects(&before);
@@ -60,10 +59,12 @@ fn table_is_consistent() {
         let row = code.row();
         assert!(row.code.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-'), "{code:?}");
 
-        // This rules out a cycle.
-        for Cause::Anywhere(cause) | Cause::SameHost(cause) in row.causes {
-            assert!(cause.row().causes.len() < row.causes.len(), "{code:?}");
+        // A chain without a cycle has each code at most once.
+        let mut causes = BTreeSet::from([code]);
+        for _ in Code::all() {
+            causes = causes.iter().flat_map(|code| code.row().causes).map(|cause| cause.code()).collect();
         }
+        assert!(causes.is_empty(), "{code:?} leads to a cycle");
     }
 
     let faults = examples().into_iter().filter(Problem::is_fault).count();
@@ -131,10 +132,53 @@ fn effects_point_to_the_deepest_cause() {
         ("a", example(Code::DutyNoLeader).elected(true)),
     ]
     .map(|(host, problem)| ([Text::from(host)], problem));
-    let causes = |first: usize| causes::of(all[first..].iter().map(|(hosts, problem)| (&hosts[..], problem)));
+    let causes =
+        |first: usize| Causes::new(all[first..].iter().map(|(hosts, problem)| (&hosts[..], problem))).roots();
     assert_eq!(causes(0), [None, Some(0), Some(0), Some(0), Some(0), Some(0), None]);
     assert_eq!(causes(1), [None, None, Some(0), Some(0), Some(0), None]);
     assert_eq!(causes(2), [None, None, Some(1), None, None]);
+}
+
+/// Whether the first problem, on the host `a`, explains the second one on this host.
+fn explains(cause: &Problem, effect: &Problem, host: &str) -> bool {
+    let hosts = [Text::from("a"), Text::from(host)];
+    Causes::new([(&hosts[..1], cause), (&hosts[1..], effect)].into_iter()).roots()[1] == Some(0)
+}
+
+#[test]
+fn each_cause_of_the_table_explains_only_its_own_host_and_subject() {
+    use super::row::Cause::{Anywhere, SameHost, SameHostAndDuty, SameSubject};
+
+    for code in Code::all() {
+        for rule in code.row().causes {
+            let effect = Problem { site_duty: Some("web".to_owned()), ..example(code) };
+            let cause = Problem { severity: Severity::Critical, ..example(rule.code()) };
+            let of_other_subject = Problem { name: "backup".to_owned(), ..cause.clone() };
+            let accepted = Problem { severity: Severity::Info, is_accepted: true, ..cause.clone() };
+
+            let (spans_hosts, spans_subjects) = match rule {
+                Anywhere(_) => (true, true),
+                SameHost(_) => (false, true),
+                SameSubject(_) => (true, false),
+                SameHostAndDuty(_) => (false, false),
+            };
+            assert!(explains(&cause, &effect, "a"), "{code:?} {rule:?}");
+            assert_eq!(explains(&cause, &effect, "b"), spans_hosts, "{code:?} {rule:?}");
+            assert_eq!(explains(&of_other_subject, &effect, "a"), spans_subjects, "{code:?} {rule:?}");
+            assert!(!explains(&accepted, &effect, "a"), "{code:?} {rule:?}");
+        }
+    }
+}
+
+#[test]
+fn cause_with_a_named_subject_is_never_matched_by_its_host_alone() {
+    use super::row::Cause::{Anywhere, SameHost};
+
+    for rule in Code::all().flat_map(|code| code.row().causes) {
+        if let Anywhere(cause) | SameHost(cause) = rule {
+            assert!(matches!(cause.row().subject, Subject::Host | Subject::Part(_)), "{rule:?}");
+        }
+    }
 }
 
 #[test]

@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::problems::causes::assessment::Finding;
 use villein_model::alerts::{Alert, AlertId, Ledger};
+use villein_model::problem::Severity;
 use villein_model::problem::row::Subject;
 
 pub(super) struct Matching {
-    /// For each alert, the index of its most severe finding.
+    /// For each alert, the index of its most severe finding. Of equally severe ones, a cause comes before an effect.
     pub(super) findings: BTreeMap<AlertId, usize>,
     /// The IDs that the findings have by their codes.
     identities: BTreeSet<AlertId>,
@@ -33,7 +34,7 @@ impl Matching {
             matching.identities.extend(identities);
 
             let worst = matching.findings.entry(id).or_insert(at);
-            if problem.severity < findings[*worst].problem.severity {
+            if rank(&findings[at]) < rank(&findings[*worst]) {
                 *worst = at;
             }
         }
@@ -44,6 +45,11 @@ impl Matching {
     pub(super) fn is_found(&self, id: AlertId, alert: &Alert) -> bool {
         self.findings.contains_key(&id) || self.identities.contains(&identity(alert))
     }
+}
+
+/// An effect can share the alert of its cause, and would silence that alert if it stood for both.
+fn rank(finding: &Finding) -> (Severity, bool) {
+    (finding.problem.severity, finding.cause.is_some())
 }
 
 fn identity(alert: &Alert) -> AlertId {

@@ -35,7 +35,7 @@ use villein_core::time::Instant;
 use villein_model::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
 use villein_model::peer::{Examine, Got, PeerMessage};
 use villein_model::presence::Presence;
-use villein_model::problem::{Acceptance, Code, Placed, causes, folded, kind};
+use villein_model::problem::{Acceptance, Causes, Code, Placed, folded, kind};
 use villein_model::remedy;
 use villein_rpc::Reply as RpcReply;
 
@@ -428,7 +428,7 @@ fn add_known(
     let overloaded = known.iter().filter(|(_, finding)| finding.kind() == kind::OVERLOAD);
     let overloaded = overloaded.map(|(host, _)| host.clone()).collect();
     let known = folded(known);
-    let causes = causes::of(known.iter().map(|(hosts, problem)| (&hosts[..], problem)));
+    let causes = Causes::new(known.iter().map(|(hosts, problem)| (&hosts[..], problem))).roots();
     for (at, (hosts, problem)) in known.iter().enumerate() {
         let diagnosis = Diagnosis::of_status(hosts, problem);
         findings.push(match causes[at] {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use villein_core::member::Member;
 use villein_core::text::Text;
 use villein_model::limits::{FAILED_APART, FAILED_TOGETHER};
-use villein_model::problem::{Age, Code, Placed, Problem, Severity, causes, counted, kind, listed};
+use villein_model::problem::{Age, Causes, Code, Placed, Problem, Severity, counted, kind, listed};
 use villein_model::remedy;
 use villein_model::tags::is_reserved;
 use villein_rpc::response::StatusFault;
@@ -81,7 +81,7 @@ fn is_worth_showing(explanation: &Explanation, cx: &Cx<'_>) -> bool {
 
 /// The records of these lines, each with its cause.
 pub(super) fn records(lines: Vec<Line>) -> Vec<StatusFault> {
-    let causes = causes::of(lines.iter().map(|line| (&line.record.hosts[..], &line.problem)));
+    let causes = Causes::new(lines.iter().map(|line| (&line.record.hosts[..], &line.problem))).roots();
     let record = |(line, cause): (Line, Option<usize>)| StatusFault {
         cause: cause.map_or(0, |at| at as u64 + 1),
         ..line.record

@@ -139,8 +139,19 @@ fn problem_lines(
         (problem.severity, problem.code != Code::KeyMismatch, rank.unwrap_or(usize::MAX))
     });
 
-    let notes = notes.into_iter().map(|note| item(note.record.subject, note.record.text));
-    (lines::records(faults), notes.collect())
+    let fault_count = faults.len();
+    let is_accepted: Vec<bool> = notes.iter().map(|note| note.problem.is_accepted).collect();
+    faults.extend(notes);
+    let mut records = lines::records(faults);
+
+    // A note with a cause would only repeat that line. An accepted warning stays, to show that its entry has matched.
+    let mut notes = Vec::new();
+    for (note, is_accepted) in records.split_off(fault_count).into_iter().zip(is_accepted) {
+        if note.cause == 0 || is_accepted {
+            notes.push(item(note.subject, note.text));
+        }
+    }
+    (records, notes)
 }
 
 /// The hosts that run the handlers of `problem` which this one has.

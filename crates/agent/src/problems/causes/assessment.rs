@@ -15,7 +15,7 @@ use villein_model::alerts::AlertId;
 use villein_model::contact::StaleReason;
 use villein_model::presence::Presence;
 use villein_model::problem::row::Scope;
-use villein_model::problem::{Code, Placed, Problem, causes, kind};
+use villein_model::problem::{Causes, Code, Placed, Problem, kind};
 use villein_rpc::response::VoterState;
 
 pub(crate) struct Assessment<'a> {
@@ -27,7 +27,7 @@ pub(crate) struct Assessment<'a> {
     pub(crate) sites: sites::Results,
     /// The warnings that the operator has accepted.
     pub(crate) accepted: BTreeSet<AlertId>,
-    /// All that hosts report of themselves, including notes and what the line of another problem has absorbed.
+    /// All that hosts report of themselves, including notes and the evidence for problems of the cluster.
     pub(crate) reported: BTreeSet<AlertId>,
     /// The codes of all problems, with their hosts.
     pub(super) codes: BTreeSet<(Code, Text)>,
@@ -85,18 +85,21 @@ fn findings(mut problems: Vec<Placed>, explainer: &Explainer<'_, '_>, cx: &Cx<'_
         problems.push((cx.node.name().into(), problem));
     }
 
-    let causes = causes::of(problems.iter().map(|(host, problem)| (std::slice::from_ref(host), problem)));
+    let causes = Causes::new(problems.iter().map(|(host, problem)| (std::slice::from_ref(host), problem)));
     let explanations: Vec<Option<Explanation>> =
         problems.iter().map(|(host, problem)| explainer.explain(host, problem)).collect();
 
-    let mut findings = Vec::new();
-    for (at, ((host, problem), cause)) in problems.into_iter().zip(causes).enumerate() {
-        // A host that is left alone first sees the quorum go, and then itself as partitioned. That is one incident.
-        let cause = if problem.kind() == kind::CONTACT { unreachable_quorum } else { cause };
+    // A cause that is held back sends no message, so it must not silence what its explanation does not cover.
+    let can_silence = |cause: &usize| explanations[*cause].as_ref().is_none_or(Explanation::covers_effects);
 
-        // A cause that is held back sends no message, so it must not silence what its explanation does not cover.
-        let cause =
-            cause.filter(|cause| explanations[*cause].as_ref().is_none_or(Explanation::covers_effects));
+    let mut findings = Vec::new();
+    for (at, (host, problem)) in problems.into_iter().enumerate() {
+        let cause = if problem.kind() == kind::CONTACT {
+            // A host that is left alone first sees the quorum go, and then itself as partitioned. That is one incident.
+            unreachable_quorum
+        } else {
+            causes.chain(at).filter(can_silence).last()
+        };
 
         let host = owner(&host, &problem).into();
         findings.push(Finding { host, problem, cause, explanation: explanations[at].clone() });

@@ -73,34 +73,42 @@ impl Job {
     }
 }
 
-/// Replaces the problems of the instances of jobs.
-pub(super) fn merge(problems: &mut Vec<Placed>, gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) {
+/// The problems of jobs, from what the hosts have reported of the instances that watch them.
+pub(super) fn problems(
+    reported: Vec<Placed>,
+    gathered: Option<&Gathered>,
+    view: View<'_>,
+    cx: &Cx<'_>,
+) -> Vec<Placed> {
     let mut changes = None;
     let mut failing = BTreeMap::new();
-    problems.retain(|(host, problem)| {
-        if !matches!(problem.code, Code::InstanceFailing | Code::InstanceFlapping) {
-            return true;
-        }
-        let mut instances = cx.services.all_on(host);
-        let Some(instance) = instances.find(|one| one.watches_job() && one.label() == problem.name) else {
-            return true;
-        };
+    let mut problems = Vec::new();
+    for (host, problem) in reported {
         // The check of a frequent job flaps whenever a few runs are late.
         if problem.code == Code::InstanceFlapping {
-            return false;
+            continue;
         }
+        let Some(instance) = watcher(&host, &problem.name, cx) else { continue };
 
         let ServiceName(service) = instance.service();
         let changes = changes.get_or_insert_with(|| view.history.instance_changes(cx.clock.now));
         let job = failing
             .entry(ServiceName(service.to_owned()))
             .or_insert_with(|| Job::new(service, changes, gathered, view, cx));
-        job.contradicts((host, problem))
-    });
+        if job.contradicts((&host, &problem)) {
+            problems.push((host, problem));
+        }
+    }
 
     for (ServiceName(name), _) in failing.iter().filter(|(_, job)| job.passes_for.is_none()) {
         problems.push((cx.node.name().into(), overdue(name, gathered, cx)));
     }
+    problems
+}
+
+/// The instance of a host with this label, if it watches a job.
+pub(super) fn watcher<'a>(host: &Text, label: &str, cx: &Cx<'a>) -> Option<Instance<'a>> {
+    cx.services.all_on(host).find(|one| one.watches_job() && one.label() == label)
 }
 
 fn overdue(job: &str, gathered: Option<&Gathered>, cx: &Cx<'_>) -> Problem {

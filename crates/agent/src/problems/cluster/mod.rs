@@ -1,6 +1,9 @@
 //! The one list of problems in the cluster: those that the hosts report, and those that only others can see.
 //!
-//! Invariant: one cause makes one problem.
+//! Each subject raises its problems from the reports, and none edits those of another. What is no fault, or cannot be known,
+//! is not raised. What follows from another problem is raised, and the table of causes makes it an effect.
+//!
+//! Invariant: the list only grows.
 
 pub(crate) mod absence;
 mod differing_addresses;
@@ -8,16 +11,19 @@ pub(crate) mod jobs;
 pub(crate) mod members;
 pub(crate) mod outages;
 pub(crate) mod releases;
+mod reported;
 mod routes;
 pub(crate) mod services;
 
 use std::collections::BTreeSet;
 
 use self::members::{of_member, unresponsive};
+use self::reported::Reported;
 use self::services::Services;
 use crate::cx::Cx;
+use crate::problems::reach::Reach;
 use crate::problems::reports::gathered::Gathered;
-use crate::problems::{connectivity, duties, host, instances, keyless, sites, store, voters};
+use crate::problems::{duties, instances, sites, store, voters};
 use crate::view::View;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
@@ -35,7 +41,14 @@ pub(crate) fn assess<'a>(
     view: View<'_>,
     cx: &Cx<'a>,
 ) -> (Vec<Placed>, Services<'a>) {
-    let mut problems = of_hosts(gathered, view, cx);
+    let survey = gathered.filter(|_| cx.stale.is_none());
+    let reported = Reported::new(survey, view, cx);
+    let observed = survey.map_or_default(|survey| observed(survey, &reported, view, cx));
+
+    let mut problems = reported.of_hosts;
+    problems.extend(observed);
+    problems.extend(sites::of_cluster(reported.of_sites, view, cx));
+    problems.extend(jobs::problems(reported.of_jobs, gathered, view, cx));
 
     let mut services = Services::new(view, cx);
     if let Some(gathered) = gathered
@@ -43,9 +56,7 @@ pub(crate) fn assess<'a>(
     {
         services.add_outages(&gathered.outages, cx);
     }
-    services.take_reported(&mut problems);
-    problems.retain(|placed| !services.is_of_drained(placed, cx));
-    jobs::merge(&mut problems, gathered, view, cx);
+    services.add_needed(reported.of_services);
 
     let of_cluster = services
         .problems()
@@ -71,71 +82,52 @@ pub(crate) fn accepted(gathered: Option<&Gathered>, cx: &Cx<'_>) -> Vec<Acceptan
     all.into_iter().cloned().collect()
 }
 
-fn of_hosts(gathered: Option<&Gathered>, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
-    let own: Text = cx.node.name().into();
-    let mut found: Vec<Placed> =
-        host::problems(view, cx).into_iter().map(|problem| (own.clone(), problem)).collect();
-    let (Some(gathered), None) = (gathered, cx.stale) else { return found };
-
-    let report_age = cx.clock.now.since(gathered.at);
+/// The problems that no host can report of itself.
+fn observed(survey: &Gathered, reported: &Reported, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
+    let mut failures: Vec<Placed> = Vec::new();
+    let mut found: Vec<Placed> = Vec::new();
     for member in MemberHead::all(cx.node) {
-        let reported = match gathered.reports.get(member.name) {
-            _ if !matches!(
-                Presence::of_member(member, cx.node),
-                Presence::Running | Presence::Unconfirmed
-            ) =>
-            {
-                Vec::new()
-            }
-            Some(Ok(report)) => {
-                report.problems.iter().map(|problem| problem.clone().later(report_age)).collect()
-            }
-            Some(Err(why)) => vec![unresponsive(why)],
-            None => Vec::new(),
-        };
-        let is_hidden =
-            |seen: &Problem| reported.iter().any(|problem| seen.row().hidden_by.contains(&problem.code));
-        let seen = of_member(member, view, cx).filter(|seen| !is_hidden(seen));
-        let report = gathered.reports.get(member.name).and_then(|report| report.as_ref().ok());
-        let all = reported.into_iter().chain(seen).chain(releases::too_old(member, report, cx));
-        found.extend(all.map(|problem| (member.name.into(), problem)));
+        match of_member(member, view, cx) {
+            Some(failure) if failure.code == Code::HostFailed => failures.push((member.name.into(), failure)),
+            Some(flapping) => found.push((member.name.into(), flapping)),
+            None => {}
+        }
+        let report = survey.reports.get(member.name).and_then(|report| report.as_ref().ok());
+        found.extend(releases::too_old(member, report, cx).map(|problem| (member.name.into(), problem)));
     }
-    found.extend(gathered.outages.problems(cx));
-    found.extend(of_clocks(gathered, &own));
+    failures.extend(survey.outages.problems(cx));
 
-    let of_duties = duties::problems(&gathered.summary, view, cx);
-    remove_repetitions(&mut found, &of_duties, &own);
-    found.extend(of_duties);
+    let reach = Reach::new(survey, &failures, cx);
+    if !reach.is_alone() {
+        for (host, failure) in failures {
+            let failure = reported.keyless_hosts.with_reason(&host, failure);
+            found.push((host, failure));
+        }
+    }
+    for (host, answer) in &survey.reports {
+        if let Err(why) = answer
+            && is_running(host, cx)
+            && !reach.lacks_tcp_to(host)
+        {
+            found.push((host.clone(), unresponsive(why)));
+        }
+    }
 
-    voters::complete(&mut found, &gathered.summary.duties.voters, cx);
-    store::complete(&mut found, gathered, cx);
+    let own: Text = cx.node.name().into();
+    found.extend(of_clocks(survey, &own));
+    found.extend(duties::problems(&survey.summary, &reach, view, cx));
+    found.extend(duties::unreported_stuck(&survey.summary, &reported.of_hosts));
+    let blocked = voters::blocked_quorum(&reported.of_hosts, &survey.summary.duties.voters);
+    found.extend(blocked.map(|problem| (own.clone(), problem)));
+    found.extend(store::of_cluster(survey, &reach, cx));
     found.extend(duties::flapping(view, cx));
-    sites::merge(&mut found, cx);
-    keyless::merge(&mut found);
-
-    // Last, because they withdraw conclusions of the steps above.
-    connectivity::doubt_own_tcp(&mut found, gathered, cx);
-    connectivity::withhold_blame(&mut found, cx);
+    found.extend(reach.problems().map(|problem| (own.clone(), problem)));
     found
 }
 
-/// The problem of a duty includes the reasons of its hosts, and the problem of a voter says whether it answers.
-fn remove_repetitions(found: &mut Vec<Placed>, of_duties: &[Placed], own: &Text) {
-    let index: BTreeSet<(Code, &Text, &str)> =
-        of_duties.iter().map(|(host, problem)| (problem.code, host, &*problem.name)).collect();
-
-    found.retain(|(host, problem)| {
-        let has = |code, host: &Text| index.contains(&(code, host, &*problem.name));
-        let is_repeated = match problem.code {
-            Code::DutyCannotRun | Code::DutyLeaderUnhealthy => {
-                has(Code::DutyNoLeader, own) || has(Code::DutyNoStandby, host) || has(Code::DutyStuck, host)
-            }
-            Code::DutyStuck | Code::DutyUnsupervised => has(Code::DutyStuck, host),
-            Code::HostUnresponsive | Code::HostNotAsked => has(Code::VoterUnavailable, host),
-            _ => false,
-        };
-        !is_repeated
-    });
+/// Whether a host's answer to the survey, or its silence, still counts. The host may have failed or left since.
+fn is_running(host: &Text, cx: &Cx<'_>) -> bool {
+    matches!(Presence::of(host, cx.node), Presence::Running | Presence::Unconfirmed)
 }
 
 /// Hosts whose clocks differ from those of most. Of two hosts this one is believed.

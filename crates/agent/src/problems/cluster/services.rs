@@ -150,12 +150,10 @@ impl<'a> Services<'a> {
         missing.map(|(name, service)| self.problem(&name.0, service))
     }
 
-    /// Takes such problems of other hosts out of the list, and counts their services.
-    pub(super) fn take_reported(&mut self, problems: &mut Vec<Placed>) {
-        for (host, problem) in
-            problems.extract_if(.., |(_, problem)| problem.row().subject == Subject::Service)
-        {
-            self.0.entry(ServiceName(problem.name)).or_default().wanted_by.push(host);
+    /// Counts the services of which other hosts have reported such problems.
+    pub(super) fn add_needed(&mut self, reported: Vec<Placed>) {
+        for (host, problem) in reported {
+            self.entry(&problem.name).wanted_by.push(host);
         }
     }
 
@@ -163,12 +161,6 @@ impl<'a> Services<'a> {
         let unavailable =
             self.0.iter().filter(|(_, service)| !service.is_available() && !service.is_awaited());
         unavailable.map(|(name, service)| self.problem(&name.0, service))
-    }
-
-    /// Whether this is the problem of an instance that is drained. Releases before 0.4 report those.
-    pub(super) fn is_of_drained(&self, (host, problem): &Placed, cx: &Cx<'_>) -> bool {
-        self.service_of(problem).is_some_and(|service| service.count(Health::Drained) > 0)
-            && cx.services.on(host).any(|one| one.health == Health::Drained && problem.name == one.label())
     }
 
     /// Whether this problem of a host is only a part of a service's outage, which has an alert of its own.

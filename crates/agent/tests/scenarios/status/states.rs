@@ -561,7 +561,7 @@ pub(crate) const FAULTS: &[Row] = &[
                 });
             })
         },
-        "1 critical problem. All 6 hosts are alive.\nvip | no leader: on web2 and web3, its command exited with status 127",
+        "1 critical problem. All 6 hosts are alive.\nvip | no leader: on web2 and web3, its command exited with status 127\nvip | on web2 and web3: cannot run: its command exited with status 127",
         &["DutyOnNobody"],
     ),
     (
@@ -625,7 +625,7 @@ pub(crate) const FAULTS: &[Row] = &[
     (
         "a host stands still",
         || with_pauses(true),
-        "1 warning. All 6 hosts are alive.\nweb5 | agent stalled for … s, most recently 45 s ago",
+        "1 warning. All 6 hosts are alive.\nweb5 | flapping: failed and recovered 3 times…\nweb5 | agent stalled for … s, most recently 45 s ago",
         &["HostFault"],
     ),
     (

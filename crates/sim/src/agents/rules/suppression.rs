@@ -110,7 +110,7 @@ impl Problem {
         let is_host_excused = related.any(|host| self.is_held_by(host, world));
 
         let mut alerts = world.env.truth.alerts.open();
-        is_host_excused || alerts.any(|alert| self.follows_from(alert))
+        is_host_excused || alerts.any(|alert| self.follows_from(alert, world))
     }
 
     fn subject(&self) -> Subject<'_> {
@@ -149,14 +149,27 @@ impl Problem {
     }
 
     /// Whether this alert has reported something that it depends on.
-    fn follows_from(&self, alert: &OpenAlert) -> bool {
+    fn follows_from(&self, alert: &OpenAlert, world: &SiteWorld<'_>) -> bool {
+        let is_same_host = self.host.is_some() && self.host == alert.host;
+        let is_same_duty = ["duty", "stuck"].contains(&&*self.kind) && self.name == alert.subject;
+        let is_of_voter =
+            world.hosts.iter().any(|host| self.host == Some(name(host.id)) && is_voter(host, world));
         let needs_store = matches!(self.subject(), Subject::Duty | Subject::Store)
-            || ["voter", "voters"].contains(&&*self.kind)
+            || ["voter", "voters", "duty"].contains(&&*self.kind)
+            || self.kind == "silent" && is_of_voter
             || self.code == "file-keys-unreadable";
         match &*alert.kind {
             "quorum" | "stopped" => needs_store,
             "unavailable" => matches!(self.subject(), Subject::File(service) if service == alert.subject),
-            "failed" => self.host.is_some() && self.host == alert.host,
+            "failed" => is_same_host,
+            "nobody" => is_same_duty && self.kind == "duty",
+            "standby" => {
+                is_same_host && (is_same_duty && self.kind == "duty" || self.code == "site-host-failing")
+            }
+            "stuck" => is_same_host && is_same_duty,
+            "overload" => is_same_host && self.code == "host-flapping",
+            "voter" => is_same_host && self.kind == "silent",
+            "voters" => is_same_host && self.code == "replica-unresponsive",
             _ => false,
         }
     }

@@ -148,7 +148,7 @@ impl Lab {
         let (mut leads, mut others) = await_problems(&site, &clues, notice);
 
         // Some agent must be left to send it, and the first minute of a cluster delays it.
-        let lasting = leads.iter().find(|problem| !HISTORY.contains(&&*problem.code));
+        let lasting = leads.iter().find(|problem| !problem.is_effect && !HISTORY.contains(&&*problem.code));
         if let Some(problem) = lasting.filter(|_| case.target != Target::All)
             && !self.has_awaited_notification.swap(true, Ordering::Relaxed)
         {

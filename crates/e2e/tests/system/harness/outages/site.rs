@@ -102,6 +102,8 @@ pub(super) enum Health {
 
 pub(super) struct Problem {
     pub(super) code: String,
+    /// An effect has no notification of its own.
+    pub(super) is_effect: bool,
     remedy: String,
     /// All its fields.
     text: String,
@@ -110,7 +112,7 @@ pub(super) struct Problem {
 impl Problem {
     /// The command says itself that it reaches no agent.
     pub(super) fn of_missing_agent() -> Problem {
-        Problem { code: "no-agent".to_owned(), remedy: String::new(), text: String::new() }
+        Problem { code: "no-agent".to_owned(), is_effect: false, remedy: String::new(), text: String::new() }
     }
 
     /// Whether it names the struck host or thing, and its remedy has a command. A site check can only name the site.
@@ -460,6 +462,7 @@ impl<'a> Site<'a> {
         let problems = faults
             .map(|fault| Problem {
                 code: text(&fault["code"]),
+                is_effect: fault.get("cause").is_some(),
                 remedy: text(&fault["remedy"]),
                 text: fault.to_string(),
             })
