@@ -23,7 +23,6 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_core::wire::serf::encode_meta;
 use villein_model::domain::Domain;
-use villein_model::exposure;
 use villein_model::io::{ConfigFile, Sink};
 use villein_model::limits::ACCEPTED_WARNINGS;
 use villein_model::problem::Acceptance;
@@ -510,15 +509,14 @@ fn size(limit: i64) -> usize {
 }
 
 pub fn accepted_warnings(file: &File) -> Result<Vec<Acceptance>, String> {
-    let invalid = |why: String| format!("Invalid accept_warnings: {why}");
     if file.accept_warnings.len() > ACCEPTED_WARNINGS {
-        return Err(invalid(format!(
-            "the limit is {ACCEPTED_WARNINGS} entries; a code without a subject stands for all subjects"
-        )));
+        return Err(format!(
+            "Invalid accept_warnings: the limit is {ACCEPTED_WARNINGS} entries; a code without a subject stands for all subjects"
+        ));
     }
-    let of_problems = file.accept_warnings.iter().filter(|entry| exposure::Kind::acceptable(entry).is_none());
-    let current = of_problems.map(ToString::to_string).filter(|entry| !Acceptance::is_obsolete(entry));
-    current.map(|entry| Acceptance::parse(&entry).map_err(invalid)).collect()
+
+    // Codes come and go with releases, so an invalid entry is only a warning of the lint. It accepts nothing.
+    Ok(file.accept_warnings.iter().filter_map(|entry| Acceptance::parse(&entry.to_string()).ok()).collect())
 }
 
 pub fn store_id(file: &File) -> Result<Option<u64>, String> {

@@ -32,7 +32,9 @@ use villein_core::catalog::Size;
 use villein_core::gotext::duration;
 use villein_core::text::Secret;
 use villein_core::time::Duration;
+use villein_model::exposure;
 use villein_model::limits::TOKEN_SHORT;
+use villein_model::problem::Acceptance;
 use villein_model::service::endpoint;
 use villein_model::tags;
 use villein_model::text::secrets::hide_credentials;
@@ -207,6 +209,20 @@ pub fn lint(file: &File) -> Vec<Diagnostic> {
     found.extend(mysql::lint(file).into_iter().map(|(key, flaw)| warning(flaw.at(&key))));
     found.extend(floating::lint(file).map(|(key, flaw)| warning(flaw.at(&key))));
     found.extend(of_services(file).map(|flaw| warning(flaw.at("services"))));
+    found.extend(of_accepted_warnings(file).into_iter().map(warning));
+    found
+}
+
+/// The entries of `accept_warnings` that accept nothing.
+fn of_accepted_warnings(file: &File) -> Vec<Problem> {
+    let mut found = Vec::new();
+    for (at, entry) in file.accept_warnings.iter().enumerate() {
+        if exposure::Kind::acceptable(entry).is_none()
+            && let Err(why) = Acceptance::parse(&entry.to_string())
+        {
+            found.push(Flaw::new(format!("is ignored: {why}"), "").at(&format!("accept_warnings[{at}]")));
+        }
+    }
     found
 }
 

@@ -9,9 +9,6 @@ use crate::text::suggest::nearest;
 use std::fmt;
 use villein_core::gotext::quote;
 
-/// The codes of warnings that no longer exist. A configuration may still accept them.
-const REMOVED: [&str; 1] = ["duty-ends-in-ignored"];
-
 /// `CODE`, or `CODE:SUBJECT`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Acceptance {
@@ -20,12 +17,6 @@ pub struct Acceptance {
 }
 
 impl Acceptance {
-    /// Whether an entry names a warning that no longer exists, and so has no effect.
-    pub fn is_obsolete(text: &str) -> bool {
-        let word = text.split_once(':').map_or(text, |(word, _)| word);
-        REMOVED.contains(&word.trim())
-    }
-
     /// `Err` is the message for the operator.
     pub fn parse(text: &str) -> Result<Acceptance, String> {
         let (word, subject) = match text.split_once(':') {
@@ -40,7 +31,7 @@ impl Acceptance {
             let codes: Vec<&str> =
                 Code::all().map(|code| code.row().code).chain(Kind::ACCEPTABLE.map(Kind::code)).collect();
             let remedy = nearest(word, &codes).map_or_else(
-                || "write CODE or CODE:SUBJECT, with a code that 'villein doctor' shows".to_owned(),
+                || "remove it, or write a code that 'villein doctor' shows".to_owned(),
                 |other| format!("did you mean \"{other}\"?"),
             );
             return Err(format!("no problem has the code {}; {remedy}", quote(word.as_bytes())));

@@ -45,6 +45,32 @@ fn harmless_settings_are_reported_and_change_no_exit_status() {
 }
 
 #[test]
+fn unknown_code_in_accept_warnings_is_a_warning_and_stops_no_agent() {
+    let entries =
+        r#"["clock-skew", "token-in-clear", "duty-ends-in-ignored:www", "duty-no-standy", "host-failed"]"#;
+    let dir = dir_with("unknown-code", &format!(r#"{{"accept_warnings": {entries}}}"#));
+    let has_warnings = |text: &str| {
+        text.contains(r#"'accept_warnings[2]': is ignored: no problem has the code "duty-ends-in-ignored""#)
+            && text.contains(r#"did you mean "duty-no-standby"?"#)
+            && text.contains("'accept_warnings[4]': is ignored: host-failed is critical")
+            && !text.contains("accept_warnings[0]")
+            && !text.contains("accept_warnings[1]")
+    };
+    let (status, text) = validate_strictly(&dir);
+    assert!(status == Some(1) && has_warnings(&text), "{text}");
+
+    let agent = Agent::new(&dir, "agent", &["-config-dir=."]);
+    assert!(eventually(|| has_warnings(&agent.output())), "{}", agent.output());
+    let ask = |command: &str| run(dir.command(PROGRAM).arg(command).env("SERF_RPC_ADDR", agent.rpc()));
+    let (status, text) = ask("doctor");
+    assert!(status == Some(0) && has_warnings(&text), "{text}");
+
+    dir.write("b.json", r#"{"accept_warnings": ["code-of-a-later-release"]}"#, 0o600);
+    let (status, text) = ask("reload");
+    assert!(status == Some(0) && text.contains("code-of-a-later-release"), "{text}");
+}
+
+#[test]
 fn agent_named_serf_reports_no_ineffective_setting() {
     // A start that fails prints the warnings, and needs no agent to be stopped.
     let dir = dir_with("as-serf", r#"{"record_limit": 1, "profile": "unknown"}"#);

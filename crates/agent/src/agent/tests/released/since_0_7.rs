@@ -143,7 +143,8 @@ fn coding_with_own_words_decodes_and_is_sent_unchanged() {
 fn codes_are_known_and_keep_their_alert_ids() {
     for line in PROBLEMS.lines() {
         let (code, id) = line.split_once(' ').expect("it has two fields");
-        if Acceptance::is_obsolete(code) {
+        // This release never reports this warning, and passes it on like the codes of any other release.
+        if code == "duty-ends-in-ignored" {
             continue;
         }
         assert!(Code::parse(code).is_some(), "{code}");
