@@ -24,6 +24,7 @@ pub mod client;
 pub mod cx;
 pub mod features;
 pub mod io;
+pub mod limits;
 pub mod monitor;
 pub mod ops;
 mod problems;

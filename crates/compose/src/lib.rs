@@ -1,7 +1,7 @@
 //! An implementation detail of Villein: `villein compose`, which publishes the ports of a Compose project, and replaces its containers.
 //!
 //! [`project`] runs the user's own `docker compose`, which alone reads the user's files and says what is outdated. [`planner`]
-//! turns that into steps or refuses, and [`rollout`] takes them. [`dependents`] says which other services they affect, and
+//! turns that into steps or refuses, and [`rollout`](mod@rollout) takes them. [`dependents`] says which other services they affect, and
 //! [`bystanders`] keeps those serving.
 
 mod agent;

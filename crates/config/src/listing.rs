@@ -129,6 +129,7 @@ impl Row {
         Row { key: key.to_owned(), value, source, note: String::new() }
     }
 
+    #[must_use]
     pub fn noted(self, note: &str) -> Row {
         Row { note: note.to_owned(), ..self }
     }

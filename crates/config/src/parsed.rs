@@ -32,6 +32,9 @@ use villein_model::io::tls::TlsFiles;
 use villein_model::io::{Aliases, ProcessEnv, Sink};
 use villein_model::problem::Acceptance;
 
+/// Handlers of `problem` that count. Each has a bit in an alert.
+const ALERT_HANDLERS: usize = u32::BITS as usize;
+
 /// The settings of a running agent. Fields without a comment are documented in [`File`] or [`HostFacts`].
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the table of settings documents the other fields")]
@@ -268,10 +271,7 @@ impl Settings {
 impl Dynamic {
     /// The handlers of the event `problem`.
     pub fn problem_handlers(&self) -> impl Iterator<Item = &Handler> {
-        self.handlers
-            .iter()
-            .filter(|handler| handler.filter.names_problems())
-            .take(villein_model::limits::ALERT_HANDLERS)
+        self.handlers.iter().filter(|handler| handler.filter.names_problems()).take(ALERT_HANDLERS)
     }
 
     /// Hosts that have the same of those handlers share their alerts. `None` without any.

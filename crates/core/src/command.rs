@@ -149,7 +149,7 @@ pub enum Command {
 /// Reason for an absence of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {
-    /// The next process starts within [`RESTART`](crate::limits::RESTART).
+    /// The next process starts within `RESTART`.
     Restart,
     /// The host shuts down, and counts as failed if it is not back within this time.
     Shutdown(Duration),

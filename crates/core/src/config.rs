@@ -118,7 +118,7 @@ pub struct Coalesce {
 /// A node's settings.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Unique in the cluster; not empty. Only the first [`NAME`](crate::limits::NAME) bytes of a longer name are used.
+    /// Unique in the cluster; not empty. Only the first `NAME` bytes of a longer name are used.
     pub name: Text,
     /// Address that is announced to others, in the form given here.
     pub addr: WireAddr,

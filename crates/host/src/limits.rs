@@ -222,7 +222,7 @@ pub const LINKS: usize = 40;
 
 /// Files that wait to be saved or read: one for each group of files that is being written. The agent saves its own one at a
 /// time; the rest is room for operators who reload the configuration again and again.
-pub const FILE_JOBS: usize = villein_model::limits::FILE_ROUNDS + 64;
+pub const FILE_JOBS: usize = villein_agent::limits::FILE_ROUNDS + 64;
 
 /// Size of a snapshot file, in bytes: four times the size that the file of a hundred thousand members reaches before it
 /// is compacted. A larger file is not a snapshot.

@@ -1,10 +1,12 @@
 //! How a drain is written into the tag and the snapshot: `drained`, or `drained until 2026-12-31 23:59:59 UTC`.
 
 use super::status_items::OutOfServiceLine;
-use crate::limits::DRAIN_REASON;
 use crate::text::time::{EPOCH, utc};
 use jiff::civil::DateTime;
 use std::fmt;
+
+/// Bytes of the reason for a drain: one line of `status`, which the snapshot and each report repeat.
+const DRAIN_REASON: usize = 200;
 
 /// Format of the end of a drain.
 const UNTIL: &str = "%F %T UTC";

@@ -2,13 +2,19 @@
 //!
 //! An expression must match the whole text: `a|b` means "a" or "b", not "begins with a or ends with b".
 
-use crate::limits::{FILTER_EXPRESSIONS_TEXT, FILTER_WIDTH, MATCH_STEPS_PER_LOOK};
+use crate::limits::FILTER_EXPRESSIONS_TEXT;
 use villein_core::Node;
 use villein_core::expression::{Allowance, Expression, Extent};
 use villein_core::limits::EXPRESSIONS;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_rpc::request::MemberFilter;
+
+/// Steps of a regular expression, each for one state and one byte, that take as long as a look at an element.
+const MATCH_STEPS_PER_LOOK: usize = 128;
+
+/// Alternatives, sets and repetitions in the expressions of one filter. Each costs some nanoseconds for every byte of a member's tags.
+const FILTER_WIDTH: usize = 2048;
 
 /// Compiled expressions; a missing expression matches everything.
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 //!
 //! Invariant: neither an error nor `Debug` shows the key.
 
-use crate::limits::{JOIN_TOKEN_ADDRESSES, JOIN_TOKEN_BYTES};
+use crate::limits::JOIN_TOKEN_ADDRESSES;
 use crate::text::encoding::utf8;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -13,6 +13,9 @@ use std::net::SocketAddr;
 use villein_core::crypto::Key;
 use villein_core::limits::LABEL;
 use villein_core::wire::native::append;
+
+/// Bytes of a token file. The longest token has fewer than 600; the rest is for UTF-16 and for later kinds of tokens.
+const JOIN_TOKEN_BYTES: usize = 16 << 10;
 
 const PREFIX: &str = "villein-join-";
 

@@ -3,9 +3,12 @@
 //! All times are ages in seconds, so the clocks of two hosts need not agree.
 
 use super::service::endpoint::is_id;
-use crate::limits::{OUTAGE_HOST_NAME, OUTAGE_HOSTS, OUTAGE_SERVICES, SERVICES_MISSED};
+use crate::limits::{OUTAGE_HOST_NAME, OUTAGE_HOSTS, SERVICES_MISSED};
 use serde::{Deserialize, Serialize};
 use villein_core::text::Text;
+
+/// Instances on all failed hosts together. With `OUTAGE_HOSTS` and `OUTAGE_HOST_NAME`, the lists fit in one message of a call.
+const OUTAGE_SERVICES: usize = 4096;
 
 /// The complete lists of one agent. A new field needs a new message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +64,7 @@ pub struct ListDigest {
 
 impl Outages {
     /// Drops invalid names, and the oldest entries beyond the limits.
+    #[must_use]
     pub fn bounded(mut self) -> Outages {
         self.failed.retain(|host| host.name.len() <= OUTAGE_HOST_NAME);
         self.failed.sort_by_key(|host| host.age);

@@ -13,9 +13,11 @@ use villein_core::command::Command;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
-use villein_core::time::{Instant, earliest};
-use villein_model::limits::CATALOG_GLANCE;
+use villein_core::time::{Duration, Instant, earliest};
 use villein_model::peer::PeerMessage;
+
+/// Time between two looks of the catalog at a member list that keeps changing. Each look reads all members.
+const CATALOG_GLANCE: Duration = Duration::from_millis(100);
 
 /// First bytes of a datagram of the catalog. Those of leases are all zero, and those of `doctor` are random.
 pub const CATALOG_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 1];

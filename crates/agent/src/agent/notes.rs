@@ -8,8 +8,11 @@ use crate::problems::cluster::absence;
 use std::net::SocketAddr;
 use villein_core::note::{Component, Level, Note};
 use villein_core::text::Text;
-use villein_model::limits::STANDSTILL;
+use villein_core::time::Duration;
 use villein_model::text::escape;
+
+/// Shortest stall of a host that is reported as a problem. Its peers mark it as failed well before.
+const STANDSTILL: Duration = Duration::from_secs(5);
 
 impl Agent {
     pub(super) fn on_note(&mut self, note: &Note, out: &mut Outbox) {

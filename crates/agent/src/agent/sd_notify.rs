@@ -11,7 +11,20 @@ use villein_config::ServiceManager;
 use villein_core::Node;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_model::io::ServiceState;
-use villein_model::limits::{CLEARING_PATIENCE, EXIT_ALLOWANCE, STATUS_INTERVAL, WATCHDOG_INTERVAL_MIN};
+
+/// Shortest time between two reports of the number of members to a service manager. People read these numbers, and when
+/// a cluster falls apart they change faster than people can read.
+const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Shortest time between two watchdog keepalives, whatever interval it asks for. Shorter ones would keep the
+/// agent busy with reporting that it works.
+const WATCHDOG_INTERVAL_MIN: Duration = Duration::from_millis(10);
+
+/// Time that the end of the process may take after a leave: the time that it waits for a slow disk, and a little more.
+const EXIT_ALLOWANCE: Duration = Duration::from_secs(15);
+
+/// Time that a service manager is asked for at once while the work ends. It is asked again long before that is over.
+const CLEARING_PATIENCE: Duration = Duration::from_secs(30);
 
 /// State of the agent, as it was reported to the service manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

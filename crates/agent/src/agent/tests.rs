@@ -4,6 +4,7 @@ mod released;
 
 use super::*;
 use crate::io::{Action, Input};
+use crate::limits::RPC_HANDSHAKE;
 use std::net::{IpAddr, Ipv4Addr};
 use villein_config::{Machine, Settings};
 use villein_core::command::Reply;
@@ -13,7 +14,6 @@ use villein_core::member::WireAddr;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{Clock, Conn, ConnEvent};
-use villein_model::limits::RPC_HANDSHAKE;
 use villein_rpc::Request;
 use villein_rpc::request::{Handshake, VERSION};
 

@@ -13,9 +13,11 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::encryption::{Fault, KeyFault, Mode, has_header};
 use villein_model::kv::is_below;
-use villein_model::limits::PLAIN_WRITE_MEMORY;
 use villein_model::marker::Marker;
 use villein_model::presence::Presence;
+
+/// Time for which a host warns that it lacks an encrypted prefix, after it has refused a write there.
+const PLAIN_WRITE_MEMORY: Duration = Duration::from_hours(1);
 
 /// The announcements by prefix, so that a write does not visit the lists of all hosts.
 #[derive(Debug, Default)]

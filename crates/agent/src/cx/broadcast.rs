@@ -2,11 +2,11 @@
 
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
+use crate::limits::{SPREAD_AT_ONCE, SPREAD_PAUSE};
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::member::{MemberHead, Status, Versions};
 use villein_core::time::Instant;
-use villein_model::limits::{SPREAD_AT_ONCE, SPREAD_PAUSE};
 
 /// The last message to all, and those that have not got it yet.
 #[derive(Debug, Default)]

@@ -7,6 +7,7 @@
 use super::Cx;
 use super::effect::{Effect, ReplyTo};
 use super::ids::FanOutOwner;
+use crate::limits::FAN_OUT_CALLS;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
@@ -15,9 +16,21 @@ use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_model::limits::{FAN_OUT_CALLS, FAN_OUT_PAUSE, FAN_OUT_ROUND_TRIPS, FAN_OUT_TIME, FAN_OUTS};
+use villein_core::time::{Duration, Instant};
 use villein_model::peer::PeerMessage;
+
+/// Time that a nearby member has to answer in a fan-out. A call to a host that is gone would take longer to fail.
+const FAN_OUT_TIME: Duration = Duration::from_secs(2);
+
+/// Round trips that a distant member has for its answer, beside half of [`FAN_OUT_TIME`]. A call needs three, and a long
+/// answer one more.
+const FAN_OUT_ROUND_TRIPS: u32 = 4;
+
+/// Pause of a fan-out for whose calls the node has no room. After [`FAN_OUT_TIME`] of that, the remaining members are not asked.
+const FAN_OUT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Concurrent fan-outs. The oldest ends early.
+const FAN_OUTS: usize = 64;
 
 /// The answer of each member by its name.
 pub(crate) type Answers = BTreeMap<Text, Result<Box<[u8]>, NoAnswer>>;

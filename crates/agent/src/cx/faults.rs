@@ -7,8 +7,15 @@ use std::collections::BTreeMap;
 
 use super::refusals::Refusals;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{FAULT_MEMORY, PROBLEM_TEXT, SNAPSHOT_FAULT_MEMORY};
+use villein_model::limits::PROBLEM_TEXT;
 use villein_model::text::escape;
+
+/// How long a past incident, such as a failed write or a stall, is reported as a problem. An alert has fired by then,
+/// and a lasting cause triggers it again.
+const FAULT_MEMORY: Duration = Duration::from_mins(10);
+
+/// The same for the snapshot. A failed write is repeated every 30 s, so two intervals without an error mean success.
+const SNAPSHOT_FAULT_MEMORY: Duration = Duration::from_secs(75);
 
 /// A file that has its own code for writing. [`super::state_file`] tracks the failures of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,13 +9,14 @@
 
 use crate::cx::throttle::{Bursts, Hidden, Repeats, Speaker};
 use crate::io::Outbox;
+use crate::limits::{LOG_BACKLOG, LOG_LINES};
 use std::collections::VecDeque;
 use villein_config::{Facility, LogFormat, Settings};
 use villein_core::note::Level;
 use villein_core::time::{Instant, earliest};
 use villein_model::io::{Clock, Sink};
 use villein_model::join_token::JoinToken;
-use villein_model::limits::{LOG_BACKLOG, LOG_LINE_BYTES, LOG_LINES};
+use villein_model::limits::LOG_LINE_BYTES;
 use villein_model::text::time::{TIME, local, time_text, with_offset};
 
 /// Line of the log.
@@ -324,12 +325,13 @@ pub(crate) fn level_named(name: &str) -> Option<Level> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cx::throttle::LOSS_INTERVAL;
     use crate::io::Action;
+    use crate::limits::BURST_LINES;
     use std::net::{IpAddr, Ipv4Addr};
     use villein_config::Machine;
     use villein_core::config::Config as NodeConfig;
     use villein_core::member::WireAddr;
-    use villein_model::limits::{BURST_LINES, LOSS_INTERVAL};
 
     fn clock(unix_seconds: i64, offset_seconds: i32) -> Clock {
         Clock { now: Instant::ORIGIN, unix_seconds, offset_seconds }

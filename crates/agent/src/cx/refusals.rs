@@ -6,10 +6,17 @@ use std::collections::BTreeSet;
 
 use super::Cx;
 use villein_core::note::Level;
-use villein_core::time::Instant;
-use villein_model::limits::{PROBLEM_TEXT, REFUSAL_MEMORY, REFUSALS, REFUSALS_LOGGED};
+use villein_core::time::{Duration, Instant};
+use villein_model::limits::PROBLEM_TEXT;
 use villein_model::text::escape;
 use xxhash_rust::xxh64::xxh64;
+
+/// Kinds of refused requests that `doctor` lists, and for how long.
+const REFUSALS: usize = 12;
+const REFUSAL_MEMORY: Duration = Duration::from_hours(1);
+
+/// Kinds of refused requests that the log remembers having shown.
+const REFUSALS_LOGGED: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {

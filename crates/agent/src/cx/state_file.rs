@@ -7,15 +7,21 @@
 use super::Cx;
 use super::ids::FileOwner;
 use crate::io::Tail;
+use crate::limits::WRITABLE_RETRY;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use villein_config::{HEALTH_EXTENSION, Settings, UNJOINED_EXTENSION};
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{Contents, FileContents, FileId, FileOp};
-use villein_model::limits::{APPENDED_BYTES, RECORDS_WRITE_RATE, WRITABLE_RETRY};
 use villein_model::text::escape;
 use xxhash_rust::xxh64::xxh64;
+
+/// Bytes that may be appended to a small state file before it is compacted. A larger one may double.
+const APPENDED_BYTES: usize = 64 << 10;
+
+/// Bytes a second that the files of the history and of departures may each cost the disk: 35 MB a day.
+const RECORDS_WRITE_RATE: usize = 400;
 
 /// A file in which the agent stores state for its next run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

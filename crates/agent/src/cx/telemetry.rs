@@ -14,9 +14,18 @@ use villein_core::metric::{Kind, Metric, Tally};
 use villein_core::time::{Duration, Instant};
 use villein_core::{Node, Stats};
 use villein_model::io::{Clock, Sink, StoreOp};
-use villein_model::limits::{METRIC_INTERVALS, METRIC_NAMES, METRIC_PACKET_BYTES};
 use villein_model::text::escape;
 use villein_model::text::time::local;
+
+/// Finished intervals of ten seconds whose metrics are kept: one minute (agent.md 16).
+const METRIC_INTERVALS: i64 = 6;
+
+/// Names of metrics in one interval. The agent's own are a few dozen; those of events, queries and handlers make up the
+/// rest. Further names are not reported.
+const METRIC_NAMES: usize = 512;
+
+/// Bytes of one packet with metrics, small enough for one datagram on every network.
+const METRIC_PACKET_BYTES: usize = 1400;
 
 /// First part of every name.
 const PREFIX: &str = "serf-agent";

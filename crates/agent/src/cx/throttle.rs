@@ -5,11 +5,14 @@
 //! one [`LOSS_INTERVAL`], a kind of loss causes at most one line, and similar lines at most [`BURST_LINES`] and one
 //! more that counts the others. Of lines that are ordinary and many, there is one in each [`ORDINARY_INTERVAL`].
 
+use crate::limits::{BURST_LINES, ORDINARY_INTERVAL};
 use std::collections::BTreeMap;
 use std::fmt;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{BURST_LINES, LOSS_INTERVAL, ORDINARY_INTERVAL};
+
+/// Shortest time between two log lines about the same kind of loss.
+pub(super) const LOSS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Counter for one kind of loss.
 #[derive(Debug, Default)]

@@ -149,7 +149,7 @@ pub enum Input<'a> {
     /// [`Started`](Input::Started), and only if this agent can keep events too.
     EventsRead(#[serde(serialize_with = "raw")] &'a [u8]),
     /// The events file could not be written and is empty now: an [`Action::Keep`] failed. Comes once until the next
-    /// [`KeepOp::Replace`] fails too.
+    /// `KeepOp::Replace` fails too.
     KeepFailed {
         /// The operating system's error text with the path.
         why: &'a str,

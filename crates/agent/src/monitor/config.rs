@@ -9,10 +9,18 @@ use std::path::{Path, PathBuf};
 use villein_config::Sources;
 use villein_config::entry::file::Source;
 use villein_config::reload::Unapplied;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::io::preflight::ReviewRequest;
-use villein_model::limits::{CONFIG_INVALID_GRACE, CONFIG_REVIEW, CONFIG_REVIEW_WARNED};
 use villein_rpc::reload::PRIVATE_COPIES;
+
+/// Time between two readings of the configuration files, to find an error that nobody has tried to reload.
+const CONFIG_REVIEW: Duration = Duration::from_mins(1);
+
+/// The same while a warning about those files is shown, so that it ends soon after they are corrected.
+const CONFIG_REVIEW_WARNED: Duration = Duration::from_secs(5);
+
+/// Time for which those files may be invalid without a warning. Somebody may be editing them.
+const CONFIG_INVALID_GRACE: Duration = Duration::from_mins(10);
 
 /// The outcome of the last reload, and the state of the files since.
 #[derive(Debug, Default)]

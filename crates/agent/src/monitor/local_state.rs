@@ -8,10 +8,10 @@ use super::secret_files::ReadableSecrets;
 use super::tls::TlsListeners;
 use crate::cx::Cx;
 use crate::cx::part::{Input, Part};
+use crate::limits::WRITABLE_RETRY;
 use villein_config::Sources;
 use villein_core::note::Level;
 use villein_core::time::{Instant, earliest};
-use villein_model::limits::WRITABLE_RETRY;
 use villein_model::remedy;
 use villein_model::text::escape;
 

@@ -6,10 +6,12 @@ use crate::cx::Cx;
 use crate::cx::part::Input;
 use std::path::Path;
 use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::io::tls::{TlsOutcome, Validity};
-use villein_model::limits::TLS_RETRY;
 use villein_model::text::escape;
+
+/// Pause after which the unusable files of a TLS listener are read again. Its clients may be locked out meanwhile.
+const TLS_RETRY: Duration = Duration::from_secs(2);
 
 /// The listeners, in the order of the setting `tls`. A reload keeps that order.
 #[derive(Debug, Default)]
@@ -126,9 +128,9 @@ mod tests {
     use super::*;
     use crate::cx::testing::TestCx;
     use crate::io::Action;
+    use crate::limits::STEP_OVERDUE;
     use crate::problems::host::tls as tls_problems;
     use villein_config::Settings;
-    use villein_model::limits::STEP_OVERDUE;
     use villein_model::problem::Code;
 
     fn started() -> (TlsListeners, TestCx) {

@@ -2,11 +2,11 @@
 
 use crate::cx::Cx;
 use crate::features::cluster::{JoinFailure, JoinFailureKind};
+use crate::limits::FIRST_CONTACT;
 use crate::view::View;
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_model::contact::{ConnectFailure, StaleReason, missing_members};
-use villein_model::limits::FIRST_CONTACT;
 use villein_model::problem::{Code, Problem, Severity, listed};
 use villein_model::remedy::{self, Remedy};
 

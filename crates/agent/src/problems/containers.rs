@@ -2,7 +2,7 @@
 
 use crate::cx::Cx;
 use crate::features::instances::docker::Note;
-use villein_model::limits::CRASH_LOOP;
+use crate::limits::CRASH_LOOP;
 use villein_model::problem::{Code, Problem, Severity};
 use villein_model::remedy;
 use villein_model::text::escape;

@@ -3,18 +3,22 @@
 use super::reach::Reach;
 use crate::cx::Cx;
 use crate::features::duties::Summary;
+use crate::limits::{FIRST_CONTACT, WHY_DAY};
 use crate::records::history::ChangeKind;
 use crate::view::View;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_model::floating::mac_text;
-use villein_model::limits::{DUTY_FLAPPING, DUTY_VACANT, FIRST_CONTACT, WHY_DAY};
+use villein_model::limits::DUTY_FLAPPING;
 use villein_model::presence::Presence;
 use villein_model::problem::{Age, Code, Placed, Problem, Severity, listed};
 use villein_model::remedy;
 use villein_model::status_items::item;
 use villein_model::text::time::span;
 use villein_rpc::response::{Duty, StatusItem, Stuck, VoterState};
+
+/// Time without a leader, beside two lease times, after which a duty is no longer taken to be failing over.
+const DUTY_VACANT: Duration = Duration::from_secs(20);
 
 pub(super) fn problems(summary: &Summary, reach: &Reach, view: View<'_>, cx: &Cx<'_>) -> Vec<Placed> {
     let Summary { duties, starting_voters, without_standby, foreign_holders, .. } = summary;

@@ -7,16 +7,27 @@ use crate::cx::Cx;
 use crate::cx::faults::PartialFilter;
 use crate::cx::refusals::Refusal;
 use crate::features::instances::{Replacement, ReplacementCause, Report};
+use crate::limits::REPLACED_MEMORY;
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
-use villein_model::limits::{
-    DROPPED_MEMORY, PARTIAL_FILTER_MEMORY, READER_MISSING, REPLACED_MEMORY, UNCHECKED_SESSION_MEMORY,
-};
+use villein_core::time::Duration;
 use villein_model::problem::{Age, Code, Problem, listed};
 use villein_model::remedy::{self, Remedy};
 use villein_model::service::ServiceName;
 use villein_model::service::endpoint::{cluster_limit, host_limit};
 use villein_model::text::escape;
+
+/// Time for which `doctor` notes a session that ends with its host, although its client has asked for no checks.
+const UNCHECKED_SESSION_MEMORY: Duration = Duration::from_hours(24);
+
+/// Time for which `doctor` notes a filter on a field of checks that only their own agent knows.
+const PARTIAL_FILTER_MEMORY: Duration = Duration::from_hours(24);
+
+/// The time after a start in which `status` names a reader that has not returned. Clients back off for up to a minute.
+const READER_MISSING: std::ops::Range<Duration> = Duration::from_mins(1)..Duration::from_hours(24);
+
+/// Time for which `doctor` names the registrations that a reboot has dropped.
+const DROPPED_MEMORY: Duration = Duration::from_hours(24);
 
 /// The problems of this host.
 pub(super) fn problems(report: Report<'_>, cx: &Cx<'_>) -> Vec<Problem> {

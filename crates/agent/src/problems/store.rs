@@ -9,7 +9,6 @@ use villein_core::store::{Leadership, Link, Observation, Phase};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_model::kv::describe;
-use villein_model::limits::VOTER_CHANGE;
 use villein_model::presence::Presence;
 use villein_model::problem::{Age, Code, Placed, Problem, listed};
 use villein_model::remedy;
@@ -17,6 +16,9 @@ use villein_model::status_items::item;
 use villein_model::text::time::span;
 use villein_rpc::response::StatusItem;
 use villein_rpc::voters::{VoterInfo, Voters};
+
+/// Time after which a change of voters that still waits for hosts is a problem.
+const VOTER_CHANGE: Duration = Duration::from_mins(2);
 
 /// What this host knows without asking.
 pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Problem> {

@@ -8,12 +8,20 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_model::contact::StaleReason;
 use villein_model::kv::{refuses_tokens, shares};
-use villein_model::limits::{STORE_LEADERLESS, STORE_NEARLY_FULL, STORE_UNOWNED};
 use villein_model::problem::{Age, Code, Dependency, Placed, Problem, Severity, listed};
 use villein_model::remedy::{self, Remedy};
 use villein_model::text::time::span;
 use villein_model::voters::describe_unowned;
 use villein_rpc::response::VoterState;
+
+/// Share of a limit from which on the store is nearly full.
+const STORE_NEARLY_FULL: f64 = 0.8;
+
+/// Time without a leader of the store that is a problem. An election takes 1.5 s at most, but may have to be repeated.
+const STORE_LEADERLESS: Duration = Duration::from_secs(5);
+
+/// Time in which a host with a log without an owner has usually found its store's leader.
+const STORE_UNOWNED: Duration = Duration::from_secs(5);
 
 /// What this host can see by itself.
 pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {

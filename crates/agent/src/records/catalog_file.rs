@@ -15,12 +15,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use villein_core::catalog::List;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::io::{FileContents, FileId};
-use villein_model::limits::{CATALOG_RESTAMPED, CATALOG_WRITE_DELAY};
 use villein_model::records;
 use villein_model::service::Provider;
 use villein_rpc::response::Member;
+
+/// Hosts whose new versions wait for the next write of the catalog's file. Beyond that, it is written whole.
+const CATALOG_RESTAMPED: usize = 2048;
+
+/// Time before the catalog's file is written, so that a change is passed on first and several share a write.
+const CATALOG_WRITE_DELAY: Duration = Duration::from_secs(1);
 
 /// First bytes of the file. For each host, its name, its address, and the version and instances of its list follow in postcard.
 const MAGIC: &[u8] = b"villein catalog 1\n";

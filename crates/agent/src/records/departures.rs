@@ -17,22 +17,29 @@ use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::part::{Input, Part};
 use crate::cx::state_file::{Outcome, StateFile, pause_after};
+use crate::limits::{ALERT_RECOVERY, CATALOG_SEARCH, SERVICE_MISSED};
 use serde::{Deserialize, Serialize};
 use villein_core::member::{Event, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_core::wire::native;
 use villein_model::io::{FileContents, FileId};
-use villein_model::limits::{
-    ALERT_RECOVERY, CATALOG_SEARCH, DEPARTURES_WRITE_PAUSE, LATE_DEPARTURE_DELAY, OUTAGE_HOSTS,
-    OWN_LOSSES_REPORTED, PROBLEM_NAMES, SERVICE_MISSED, SERVICES_MISSED,
-};
+use villein_model::limits::{OUTAGE_HOSTS, PROBLEM_NAMES, SERVICES_MISSED};
 use villein_model::moment::Moment;
 use villein_model::outages::{DepartureMemory, Outages, Removal};
 use villein_model::presence::Presence;
 use villein_model::service::endpoint::is_id;
 use villein_model::service::retirement::Retirement;
 use villein_model::service::{ServiceName, is_name};
+
+/// Shortest time between two writes of `SNAPSHOT.departures`. A deployment removes many instances in a row.
+const DEPARTURES_WRITE_PAUSE: Duration = Duration::from_secs(10);
+
+/// Time after which an agent asks others about a departure that it has found after a gap. If it is new, they have seen it by then.
+const LATE_DEPARTURE_DELAY: Duration = Duration::from_secs(1);
+
+/// Services that an agent names as lost on its own host. With more, it says that it does not know them.
+const OWN_LOSSES_REPORTED: usize = 64;
 
 /// First bytes of the file. A [`Saved`] follows in postcard, since 0.8 its [`LastHosts`], and since 0.9 its [`Retirements`] and
 /// the names of this host's services. The age of a gap ends the file, if the view has not caught up with that gap yet.

@@ -6,12 +6,15 @@ use std::collections::BTreeSet;
 
 use crate::cx::Cx;
 use crate::cx::faults::Fault;
+use crate::limits::SERVICE_MISSED;
 use villein_core::member::{Member, MemberEventKind, MemberHead};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{CONTACT_GAP, SERVICE_MISSED};
 use villein_model::moment::Moment;
 use villein_model::presence::Presence;
+
+/// Longest time out of contact after which the departures that an agent notices still count as new. A restart fits in it.
+const CONTACT_GAP: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Gaps {

@@ -5,16 +5,23 @@
 //! Invariant: the history is bounded, and in the order of time.
 
 use crate::cx::Cx;
+use crate::limits::{HISTORY_TOGETHER, WHY_DAY};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use villein_core::member::{Absence, Event, Member, MemberEventKind};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{HISTORY, HISTORY_MERGE, HISTORY_TOGETHER, PROBLEM_NAMES, WHY_DAY};
+use villein_model::limits::PROBLEM_NAMES;
 use villein_model::moment::Moment;
 use villein_model::out_of_service::{OutOfService, Reason};
 use villein_model::service::{Instance, State, changes};
+
+/// Time in which the changes of one host's instances share an entry of the history.
+const HISTORY_MERGE: Duration = Duration::from_secs(5);
+
+/// Changes of members that are kept, for a day at most: each member of a large cluster may fail and come back.
+pub(super) const HISTORY: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(crate) struct History {

@@ -14,8 +14,13 @@ use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{FileContents, FileId};
-use villein_model::limits::{HISTORY_GAP, HISTORY_WRITE_PAUSE};
 use villein_model::moment::Moment;
+
+/// Shortest time between two writes of the history file. A crash loses that much; a flapping check cannot wear out a disk.
+const HISTORY_WRITE_PAUSE: Duration = Duration::from_mins(1);
+
+/// Longest time between two runs that an instance's timeline bridges. It allows for a restart, but hardly for a reboot.
+const HISTORY_GAP: Duration = Duration::from_secs(10);
 
 /// First bytes of the file. A [`Saved`] follows in postcard, and then perhaps a [`Trailer`].
 const MAGIC: &[u8] = b"villein history 1\n";
@@ -185,8 +190,9 @@ pub fn rewrite(file: &[u8]) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::WHY_DAY;
+    use crate::records::history::HISTORY;
     use proptest::prelude::*;
-    use villein_model::limits::{HISTORY, WHY_DAY};
 
     fn saved(ages_ms: impl IntoIterator<Item = u64>) -> Saved {
         let changes = ages_ms.into_iter().map(|age_ms| (age_ms, "web1".into(), ChangeKind::Failed)).collect();

@@ -3,6 +3,7 @@
 //! The journal is built from the node's notes and from packet arrival times, and covers one day. Invariant: a member's traces
 //! are in chronological order, and their number is bounded.
 
+use crate::limits::{WHY_DAY, WHY_HEARD};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -10,13 +11,26 @@ use villein_core::member::Absence;
 use villein_core::note::Note;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{
-    WHY_DAY, WHY_FAILURES, WHY_HEARD, WHY_MEMBERS, WHY_RECENT, WHY_RESTART, WHY_TRACES,
-};
 use villein_model::moment::Moment;
 use villein_model::peer::Observation;
 use villein_model::problem::listed;
 use villein_model::text::time::span;
+
+/// Members of which the journal of failures keeps traces: all of a cluster that falls apart, unless it is very large. With
+/// names of ordinary length and all traces these are 3 MiB.
+const WHY_MEMBERS: usize = 1024;
+
+/// Traces of one member: those of several failures.
+const WHY_TRACES: usize = 32;
+
+/// Failures of one member in a day that are counted. A host that has so many needs no exact number.
+const WHY_FAILURES: usize = 100;
+
+/// Age of a packet that still shows from which port an agent sends. Each agent pings somebody every second.
+const WHY_RECENT: Duration = Duration::from_mins(5);
+
+/// Time between the failure of a member and its return in which no agent is restarted, so that it was there all the time.
+const WHY_RESTART: Duration = Duration::from_millis(500);
 
 /// Something that an agent saw of a member, or heard of it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,8 +11,10 @@ use crate::cx::Cx;
 use crate::cx::part::{Input, Part};
 use crate::features::handlers;
 use crate::io::SyncTarget;
-use villein_core::time::Instant;
-use villein_model::limits::DEPARTURE_SYNC_DELAY;
+use villein_core::time::{Duration, Instant};
+
+/// Time in which handlers can finish with a departure, which saves a sync of the events file. The state files wait as long.
+const DEPARTURE_SYNC_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct QueuedDepartures {

@@ -11,9 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::text::Text;
 use villein_model::https;
-use villein_model::limits::CATALOG_REPORTED;
 use villein_model::service::changes::Change;
 use villein_model::service::{Instance, Provider, Services, State};
+
+/// Instances that are reported to listeners in one turn, so that a start among 100,000 does not stall the agent.
+const CATALOG_REPORTED: usize = 500;
 
 #[derive(Debug, Default)]
 pub(crate) struct ServiceEvents {

@@ -9,8 +9,10 @@ use crate::cx::effect::Effect;
 use crate::cx::faults::FailedFile;
 use crate::cx::part::{Input, Part};
 use crate::cx::request::{RequestId, Response};
-use villein_core::time::Instant;
-use villein_model::limits::CHANGE_STORED;
+use villein_core::time::{Duration, Instant};
+
+/// Time after which a client hears that its drain or its tags are not stored. Many HTTP clients give up after 10 s.
+const CHANGE_STORED: Duration = Duration::from_secs(8);
 
 const NOT_STORED: &str =
     "the change is in effect, but the snapshot has not been saved, so an agent restart may undo it";

@@ -4,8 +4,8 @@
 //! never guessed.
 
 use super::history::{Before, Change, ChangeKind};
+use crate::limits::HISTORY_SHOWN;
 use std::sync::Arc;
-use villein_model::limits::HISTORY_SHOWN;
 use villein_model::moment::Moment;
 use villein_model::out_of_service::OutOfService;
 use villein_model::service::{Health, State};

@@ -6,12 +6,12 @@ use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use villein_agent::io::Input;
+use villein_agent::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_INDEX_AGE, DNS_WINDOW_BYTES};
 use villein_config::Settings;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_model::domain::Domain;
 use villein_model::io::{ChildStatus, Conn, ConnEvent, Printed, Service, Signal, Socket};
-use villein_model::limits::{DNS_CONNECTIONS, DNS_IDLE, DNS_INDEX_AGE, DNS_WINDOW_BYTES};
 use villein_rpc::Request;
 use villein_rpc::request::Drain;
 

@@ -5,11 +5,11 @@ use crate::lab::{Lab, config, handlers};
 use std::collections::BTreeMap;
 use villein_agent::features::handlers::events_file;
 use villein_agent::io::Input;
+use villein_agent::limits::{EVENTS_FILE_DEAD, EVENTS_FILE_RETRY, HANDLER_INTERRUPTIONS};
 use villein_core::rng::Rng;
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_model::io::{ChildStatus, Kill, Process};
-use villein_model::limits::{EVENTS_FILE_DEAD, EVENTS_FILE_RETRY, HANDLER_INTERRUPTIONS};
 use villein_rpc::Request;
 use villein_rpc::request::{Query, UserEvent};
 

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
 use villein_agent::io::Input;
+use villein_agent::limits::FILE_ROUNDS;
 use villein_config::raw::{RawCheck, RawFile, RawService};
 use villein_config::{File, Settings};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_model::io::{ProcessEnv, Signal};
-use villein_model::limits::FILE_ROUNDS;
 use villein_rpc::Request;
 use villein_rpc::request::{Drain, Heed, TagChange};
 

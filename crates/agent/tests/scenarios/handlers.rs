@@ -2,10 +2,10 @@
 
 use crate::lab::{self, Lab, config, handlers};
 use villein_agent::io::Input;
+use villein_agent::limits::{HANDLER_GRACE, HELD_ANSWERS};
 use villein_core::note::Level;
 use villein_core::time::Duration;
 use villein_model::io::{CHILD_OUTPUT, ChildStatus, Kill, Signal};
-use villein_model::limits::{HANDLER_GRACE, HELD_ANSWERS};
 use villein_rpc::framing::Limits;
 use villein_rpc::request::{Query, Stream, TagChange, UserEvent};
 use villein_rpc::response::{FromReply, Stats};

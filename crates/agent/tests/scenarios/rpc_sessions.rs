@@ -4,14 +4,14 @@ use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::{self, Lab, config, contains, handlers};
 use proptest::prelude::*;
 use villein_agent::io::{Action, Input, Outbox};
-use villein_config::Settings;
-use villein_core::time::Duration;
-use villein_model::io::{Conn, ConnEvent, ConnOp, Signal, StreamId};
-use villein_model::limits::{
+use villein_agent::limits::{
     BURST_LINES, JOIN_LOOKUPS, JOINS, LOG_BACKLOG, LOG_LINES, RPC_BACKLOG_BYTES, RPC_BACKLOG_RECORDS,
     RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_INPUT_BYTES, RPC_QUERIES, RPC_QUERY_TIMEOUT, RPC_STREAMS,
     RPC_WINDOW_BYTES,
 };
+use villein_config::Settings;
+use villein_core::time::Duration;
+use villein_model::io::{Conn, ConnEvent, ConnOp, Signal, StreamId};
 use villein_rpc::framing::Limits;
 use villein_rpc::request::{
     CoordinateOf, ForceLeave, Handshake, Join, Key, MemberFilter, Monitor, Query, Respond, Stop, Stream,

@@ -10,11 +10,14 @@ use std::net::{IpAddr, SocketAddr};
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_model::io::GrpcCall;
-use villein_model::limits::{CHECK_PAUSE, GRPC_TARGET};
+use villein_model::limits::CHECK_PAUSE;
 use villein_model::service::check_state::CheckIdentity;
 use villein_model::service::consul_check::Heartbeat;
 use villein_model::text::escape;
 use villein_model::text::secrets::hide_credentials;
+
+/// Bytes of the host, port and service name of a gRPC check, so that its request fits in one frame.
+const GRPC_TARGET: usize = 1024;
 
 /// The method of a check.
 #[derive(Clone, Debug, PartialEq)]

@@ -90,6 +90,7 @@ impl FileRule {
     }
 
     /// This entry with the `mode`, `owner` and `group` of another. An operator may have changed those to withdraw access.
+    #[must_use]
     pub fn with_permissions_of(&self, other: &FileRule) -> FileRule {
         let RawFile { mode, owner, group, .. } = other.spec.clone();
         FileRule {

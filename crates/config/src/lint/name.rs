@@ -8,7 +8,9 @@ use std::net::{IpAddr, SocketAddr};
 use villein_core::character::{is_blank, plain};
 use villein_core::gotext::quote;
 use villein_core::text::Text;
-use villein_model::limits::PROPOSED_NAMES;
+
+/// Names that a remedy writes out for a range such as `web[1-9]`. More would not fit on a screen.
+const PROPOSED_NAMES: usize = 32;
 
 /// The names that a person reads in this text: `web1, web2`, `web[1-2]`, `web{1,2}`, `web1:7946`.
 pub fn names(text: &str) -> Vec<String> {

@@ -15,8 +15,8 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
+use villein_agent::limits::FILE_COMMAND;
 use villein_model::io::Spawn;
-use villein_model::limits::FILE_COMMAND;
 use villein_rpc::reload::CALLER_VARIABLE;
 use xxhash_rust::xxh64::xxh64;
 

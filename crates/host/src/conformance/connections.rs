@@ -14,9 +14,9 @@ use std::net::{Shutdown, SocketAddr, TcpStream, UdpSocket};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
+use villein_agent::limits::RPC_CONNECTIONS;
 use villein_core::limits::ACCEPTED_STREAMS;
 use villein_model::io::Signal;
-use villein_model::limits::RPC_CONNECTIONS;
 use villein_rpc::request::Join;
 
 pub(super) const CHECKS: &[Check] = &[

@@ -8,7 +8,15 @@
 
 use super::probe::PROBE_BODY;
 use super::{PROBE_ANSWER, ProbeError, ProbeErrorKind};
-use crate::limits::{CHECK_HEADER, CHECK_RESPONSE, REDIRECT_SHOWN};
+
+/// Bytes that are kept of a header of a check's response. A redirect to a login page may have a long query.
+const CHECK_HEADER: usize = 2048;
+
+/// Characters of a redirect's target that a failed check shows.
+const REDIRECT_SHOWN: usize = 120;
+
+/// Bytes of a response that an HTTP check reads. Health pages are shorter, and an endless stream must not occupy a core.
+const CHECK_RESPONSE: usize = 1 << 20;
 
 const CUT_OFF: &str = "the connection was closed in the middle of the response";
 

@@ -85,7 +85,7 @@ pub enum Sink {
     Statsite,
     /// Lines of the log, as datagrams.
     Syslog,
-    /// State of the agent, as datagrams; only [`Action::Notify`] uses it.
+    /// State of the agent, as datagrams; only `Action::Notify` uses it.
     ServiceManager,
 }
 
@@ -123,7 +123,7 @@ pub enum ChildStatus {
     Signaled(i32),
     /// The child was never started. Holds the operating system's error text.
     NotStarted(String),
-    /// A process of an earlier agent, for which [`Action::Adopt`] waits, has ended. Nobody knows how.
+    /// A process of an earlier agent, for which `Action::Adopt` waits, has ended. Nobody knows how.
     Unknown,
     /// There was no such process any more when the wait for it began, or something has killed it.
     Gone,
@@ -162,7 +162,7 @@ pub struct Spawn {
     /// Standard input of the child; all handlers of an event share these bytes.
     #[serde(serialize_with = "raw")]
     pub stdin: Arc<[u8]>,
-    /// Whether the child leads its own process group, which [`Action::Kill`] can end.
+    /// Whether the child leads its own process group, which `Action::Kill` can end.
     pub own_group: bool,
 }
 

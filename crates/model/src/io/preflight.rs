@@ -14,7 +14,7 @@ pub struct PreflightRequest {
     pub given: Option<Vec<ConfigFile>>,
     /// The files in effect. What is wrong with those already is not caused by the new ones.
     pub current: Vec<ConfigFile>,
-    /// The `files` and `duties` in effect, which a refusal may have kept, for [`Lists::decode`](villein_config::lists::Lists::decode).
+    /// The `files` and `duties` in effect, which a refusal may have kept, for `Lists::decode`.
     pub current_lists: FileContents,
 }
 

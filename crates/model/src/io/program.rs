@@ -20,7 +20,7 @@ pub struct Printed<'a> {
 /// Number of the first and of the last bytes of each output of a program that are kept: together 1 MiB.
 pub const PROGRAM_OUTPUT: usize = 512 << 10;
 
-/// Program to start without a shell, with the agent's own environment. It leads a process group, which [`Action::Kill`]
+/// Program to start without a shell, with the agent's own environment. It leads a process group, which `Action::Kill`
 /// can end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Program {

@@ -8,7 +8,6 @@ pub use self::table::Table;
 
 use std::collections::BTreeMap;
 
-use crate::limits::{DUTY_NAME_RESERVED, DUTY_OUTAGE, TERM_REASON};
 use crate::text::time::span;
 use serde::{Deserialize, Serialize};
 use villein_core::Node;
@@ -17,6 +16,15 @@ use villein_core::limits::{LEASE_NAME, LEASE_PLACES, NAME};
 use villein_core::member::{Member, PeerKind, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
+
+/// Bytes of the reason why a term has ended.
+const TERM_REASON: usize = 200;
+
+/// Shortest time between two terms that is called an outage. A heartbeat's interval and a failover stay below it.
+const DUTY_OUTAGE: Duration = Duration::from_secs(45);
+
+/// Time after a duty's last term for which its name stays reserved. It outlasts an outage, and frees a removed duty's name.
+const DUTY_NAME_RESERVED: Duration = Duration::from_hours(24);
 
 /// Begins the phrase of a leader that has given way to another. [`Reason`] has no variant for that, and agents of release 0.6
 /// could not decode a new one, so these words are part of the protocol.

@@ -3,10 +3,16 @@
 //! Invariant: two tables that have merged each other's terms are equal. So no clock decides what is dropped.
 
 use super::{Move, Term, TermId};
-use crate::limits::{DUTY_FLAPPING, TERMS, TERMS_PER_SLOT};
+use crate::limits::DUTY_FLAPPING;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use villein_core::text::Text;
+
+/// Terms of all duties that an agent keeps. With the longest names and reasons they fit into one message of a call.
+const TERMS: usize = 1024;
+
+/// Terms that are kept for each slot of a duty: a screen of `villein why`.
+const TERMS_PER_SLOT: usize = 32;
 
 /// First bytes of the state file. The terms follow in postcard, and then perhaps a heartbeat, which 0.6 ignores.
 const MAGIC: &[u8] = b"villein leaders 1\n";

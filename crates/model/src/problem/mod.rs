@@ -179,6 +179,7 @@ impl Problem {
         }
     }
 
+    #[must_use]
     pub fn of(self, name: impl Into<String>) -> Problem {
         let has_name = !matches!(self.row().subject, Subject::Host | Subject::Part(_));
         debug_assert!(has_name, "the subject of {:?} has no name", self.code);
@@ -186,16 +187,19 @@ impl Problem {
     }
 
     /// Says whether the duty that it is about elects its leader without a quorum.
+    #[must_use]
     pub fn elected(self, is_of_elected_duty: bool) -> Problem {
         Problem { is_of_elected_duty, ..self }
     }
 
     /// Names the duty that serves the site that it is about.
+    #[must_use]
     pub fn served_by(self, site_duty: Option<String>) -> Problem {
         debug_assert_eq!(self.row().subject, Subject::Site);
         Problem { site_duty, ..self }
     }
 
+    #[must_use]
     pub fn with_severity(self, severity: Severity) -> Problem {
         debug_assert!(
             self.row().severities.contains(&severity),
@@ -205,15 +209,18 @@ impl Problem {
         Problem { severity, ..self }
     }
 
+    #[must_use]
     pub fn because(self, why: &str) -> Problem {
         let end = why.floor_char_boundary(PROBLEM_TEXT);
         Problem { why: [&why[..end], if end < why.len() { "…" } else { "" }].concat(), ..self }
     }
 
+    #[must_use]
     pub fn aged(self, age: Age) -> Problem {
         Problem { age, ..self }
     }
 
+    #[must_use]
     pub fn depending_on(self, dependencies: impl IntoIterator<Item = Dependency>) -> Problem {
         Problem { dependencies: dependencies.into_iter().collect(), ..self }
     }
@@ -290,6 +297,7 @@ impl Problem {
     }
 
     /// The same problem after this time.
+    #[must_use]
     pub fn later(self, time: Duration) -> Problem {
         let age = match self.age {
             Age::Unknown => Age::Unknown,

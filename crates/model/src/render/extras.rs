@@ -93,6 +93,7 @@ impl Extras {
     }
 
     /// A copy without the instances of this service.
+    #[must_use]
     pub fn without_service(&self, service: &str) -> Extras {
         let others = self.instances.iter().filter(|one| !ServiceName(service).is(&one.service));
         Extras {

@@ -6,12 +6,15 @@
 use super::check_state::Status;
 use super::tag::has_plain_labels;
 use super::{SERVICES, Service, ServiceName, State, is_name};
-use crate::limits::{HOST_NAME, INSTANCE_ID};
+use crate::limits::INSTANCE_ID;
 use crate::tags::{UNAVAILABLE_TAG, instance_parts, is_reserved, set_instance_parts};
 use std::net::IpAddr;
 use villein_core::catalog::{self, Definition, Lists, Size};
 use villein_core::member::Tags;
 use villein_core::text::Text;
+
+/// Bytes of the name of an external host: what DNS can carry.
+const HOST_NAME: usize = 253;
 
 /// Tag of a healthy instance whose check has reported a warning.
 pub const WARNING_TAG: &str = "consul.warning";

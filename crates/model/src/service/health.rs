@@ -40,6 +40,7 @@ impl Health {
     }
 
     /// The health of an instance in the state `own`, on a host with this health.
+    #[must_use]
     pub fn with(self, own: State) -> Health {
         match (self, own) {
             (Health::Healthy | Health::Out, State::Drained) => Health::Drained,

@@ -13,8 +13,10 @@ use std::collections::VecDeque;
 use villein_core::command::{Command, Reply};
 use villein_core::text::Text;
 use villein_model::kv::session_text;
-use villein_model::limits::CONSUL_EVENTS;
 use xxhash_rust::xxh64::xxh64;
+
+/// User events that `event/list` has. It is Consul's number.
+const CONSUL_EVENTS: usize = 256;
 
 /// Bits of an index that tell apart the events of one Lamport time. The rest makes it grow, as watchers expect.
 const INDEX_HASH_BITS: u32 = 16;

@@ -35,6 +35,7 @@ use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::refusals::Refusals;
 use crate::cx::request::{KvClient, RegisterError, RequestId, RequestKind, Response as Outcome};
+use crate::limits::HTTP_SWEEP;
 use crate::records::discovery::Discovery;
 use crate::records::discovery::index::Topic;
 use crate::records::discovery::readers::Client;
@@ -46,8 +47,10 @@ use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Instant, earliest};
 use villein_model::io::{Conn, ConnEvent, ConnOp};
-use villein_model::limits::{CONSUL_CONNECTIONS, HTTP_SWEEP};
 use villein_model::problem::listed;
+
+/// Connections at once. Prometheus keeps one for each service.
+const CONSUL_CONNECTIONS: usize = 4096;
 
 /// Marks the number of a [`Conn::Http`] that was accepted on `consul_addr`.
 pub const CONSUL_CONN: u64 = 1 << 62;

@@ -8,10 +8,10 @@ use super::refuse;
 use crate::api::http::request::Request;
 use crate::api::http::response::Response;
 use crate::cx::Cx;
+use crate::limits::{CONSUL_WAIT, CONSUL_WAIT_MAX};
 use villein_core::gotext::parse_duration;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_model::limits::{CONSUL_WAIT, CONSUL_WAIT_MAX};
 
 /// Parameters of every route. The modes of consistency differ only for keys and sessions.
 const COMMON: [&str; 10] =

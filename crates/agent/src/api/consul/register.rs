@@ -14,15 +14,25 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use villein_config::entry::registration;
 use villein_config::entry::service::Source;
-use villein_model::limits::{
-    CHECK_PAUSE, CHECKS_PER_INSTANCE, CONSUL_CHECK_BYTES, CONSUL_CHECK_TIMEOUT, CONSUL_REMOVE_AFTER,
-    HEARTBEAT_OUTPUT, INSTANCE_CHECK_EVERY, INSTANCE_PAUSE,
-};
+use villein_core::time::Duration;
+use villein_model::limits::{CHECK_PAUSE, CHECKS_PER_INSTANCE, INSTANCE_CHECK_EVERY, INSTANCE_PAUSE};
 use villein_model::service::check_state::{CheckIdentity, Status};
 use villein_model::service::consul_check::{ConsulCheck, Heartbeat, ID_TAG, Kind, ProbeSpec};
 use villein_model::service::endpoint::native_id;
 use villein_model::text::escape;
 use villein_rpc::instances::Register;
+
+/// Shortest time for which an instance must be critical before it is removed. It is Consul's, and clients rely on it.
+const CONSUL_REMOVE_AFTER: Duration = Duration::from_mins(1);
+
+/// Timeout of a check that names none. It is Consul's.
+const CONSUL_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Bytes of one check as JSON. That leaves room for a long token in a header.
+const CONSUL_CHECK_BYTES: usize = 16 << 10;
+
+/// Bytes that are kept of the output of a heartbeat.
+const HEARTBEAT_OUTPUT: usize = 256;
 
 /// Keys of a check that make no difference here. Clients send those of other kinds of checks along.
 pub(super) const HARMLESS: [&str; 5] =

@@ -4,8 +4,11 @@
 //! proxy cannot see another end of the request.
 
 use super::response::{Refusal, refuse};
+use crate::limits::HTTP_HEADERS;
 use villein_model::io::http_response::chunk_size;
-use villein_model::limits::{HTTP_CHUNK_LINE, HTTP_HEADERS};
+
+/// Bytes of a line in a chunked body: the size of a chunk with its extensions, or a trailer.
+const HTTP_CHUNK_LINE: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Chunks {
@@ -94,9 +97,7 @@ mod tests {
         let mut chunks = Chunks::default();
         let used = bytes
             .chunks(piece)
-            .map(|piece| {
-                chunks.feed(piece, villein_model::limits::HTTP_BODY).map_err(|refusal| refusal.status)
-            })
+            .map(|piece| chunks.feed(piece, crate::limits::HTTP_BODY).map_err(|refusal| refusal.status))
             .sum::<Result<_, _>>()?;
         Ok((chunks.take(), used))
     }

@@ -12,10 +12,22 @@ use crate::cx::state_file::StateFile;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::VecDeque;
-use villein_model::limits::{
-    HTTP_JOURNAL_BYTES, HTTP_JOURNAL_PAUSE, HTTP_JOURNAL_RECORDS, HTTP_RECENT_MEMBERS_BYTES,
-    HTTP_RECENT_RECORDS,
-};
+use villein_core::time::Duration;
+
+/// Events that are kept for clients that come back: some minutes of a busy cluster.
+const HTTP_JOURNAL_RECORDS: usize = 1024;
+
+/// Of these, events that a new client of the stream gets too: the recent activity that the web UI shows.
+const HTTP_RECENT_RECORDS: usize = 32;
+
+/// Bytes of these events.
+const HTTP_JOURNAL_BYTES: usize = 2 << 20;
+
+/// Longest time without an agent that counts as a restart. After a longer one, clients hear that events may be missing.
+const HTTP_JOURNAL_PAUSE: Duration = Duration::from_secs(30);
+
+/// Longest record about members that `recent` repeats. The state has all of them anyway.
+const HTTP_RECENT_MEMBERS_BYTES: usize = 8 << 10;
 
 /// Fields of an event, without its identifier.
 pub(super) type Fields = Map<String, Value>;

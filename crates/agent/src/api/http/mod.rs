@@ -31,6 +31,7 @@ use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RegisterError, RequestId, RequestKind, Response as Outcome};
 use crate::cx::state_file::{self, StateFile};
+use crate::limits::HTTP_SWEEP;
 use crate::ops::status::{self, StatusCollector};
 use crate::view::View;
 use serde_json::{Map, Value};
@@ -39,11 +40,17 @@ use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
 use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
-use villein_core::time::{Instant, earliest};
+use villein_core::time::{Duration, Instant, earliest};
 use villein_model::io::{Conn, ConnEvent, ConnOp, FileContents, FileId};
-use villein_model::limits::{HTTP_CONNECTIONS, HTTP_SIGN_OF_LIFE, HTTP_SWEEP};
 use villein_rpc::request::StatusOf;
 use villein_rpc::{Reply as RpcReply, Request as RpcRequest};
+
+/// HTTP connections at once. A browser opens up to six, and each open web UI keeps one. A new connection is never
+/// refused: it replaces the one that was silent for the longest time.
+const HTTP_CONNECTIONS: usize = 1024;
+
+/// Silence after which a stream gets an empty line, so that its client and the proxies between see that it lives.
+const HTTP_SIGN_OF_LIFE: Duration = Duration::from_secs(15);
 
 /// All connections of HTTP clients.
 #[derive(Debug, Default)]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::records::line;
 use super::request::Request;
+use crate::limits::RPC_QUERY_TIMEOUT;
 use serde_json::json;
 use villein_core::Node;
 use villein_core::command::QueryParams;
@@ -13,7 +14,6 @@ use villein_core::limits::QUERY_EXPRESSIONS_TEXT;
 use villein_core::member::{Event, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_model::limits::RPC_QUERY_TIMEOUT;
 use villein_model::text::gojson::text;
 
 /// A running query.

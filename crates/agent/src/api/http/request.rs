@@ -4,10 +4,13 @@
 //! examined.
 
 use super::response::{Refusal, refuse};
+use crate::limits::{HTTP_BODY, HTTP_HEAD, HTTP_HEADERS};
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use villein_core::text::Text;
-use villein_model::limits::{HTTP_BODY, HTTP_HEAD, HTTP_HEADERS, HTTP_USER_AGENT};
+
+/// Characters of a `User-Agent` that tell clients apart, and name them.
+const HTTP_USER_AGENT: usize = 48;
 
 /// Methods of requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

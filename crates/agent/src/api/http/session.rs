@@ -15,17 +15,24 @@ use crate::api::access::Grant;
 use crate::api::listing::{List, Listings};
 use crate::cx::Cx;
 use crate::cx::buffers::trim;
+use crate::limits::{HTTP_BODY, HTTP_HEAD, RPC_WINDOW_BYTES, WRONG_TOKENS};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::account::{Account, Ledger};
 use villein_model::io::conn::is_on_socket;
 use villein_model::io::{Conn, ConnEvent, ConnOp};
-use villein_model::limits::{
-    HTTP_BACKLOG_BYTES, HTTP_BODY, HTTP_HEAD, HTTP_IDLE, KV_BODY, RPC_WINDOW_BYTES, WRONG_TOKENS,
-};
+
+/// Time for a whole request, and for the next one on a connection.
+const HTTP_IDLE: Duration = Duration::from_secs(60);
+
+/// Bytes of a stream that wait for a client: the state of some thousand members.
+const HTTP_BACKLOG_BYTES: usize = 4 << 20;
+
+/// Bytes of the body of an HTTP request for keys: the largest transaction, as JSON.
+const KV_BODY: usize = 5 << 18;
 
 type Body = Vec<u8>;
 

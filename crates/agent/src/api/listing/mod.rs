@@ -19,8 +19,18 @@ use crate::cx::buffers::Shared;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
 use std::sync::Arc;
-use villein_core::time::Instant;
-use villein_model::limits::{LISTING_CACHE_BYTES, LISTING_KEPT_BYTES, LISTING_SWEEP, STEP_BYTES, STEP_WORK};
+use villein_core::time::{Duration, Instant};
+use villein_model::limits::{STEP_BYTES, STEP_WORK};
+
+/// Bytes of encoded pieces that each protocol keeps, and again of the snapshots that nobody reads. Clients that are further
+/// apart than this encode their pieces themselves.
+const LISTING_CACHE_BYTES: usize = 8 << 20;
+
+/// Bytes at the beginning of a list that are kept for a later client. The rest is kept only while several clients read it.
+const LISTING_KEPT_BYTES: usize = 2 << 20;
+
+/// Interval after which a list that no client has asked for is dropped.
+const LISTING_SWEEP: Duration = Duration::from_secs(5);
 
 /// The lists of one protocol.
 pub(crate) trait List: Debug {

@@ -12,6 +12,7 @@ use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::log::level_named;
 use crate::cx::request::{RequestId, RequestKind};
 use crate::cx::throttle::Throttle;
+use crate::limits::{RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
 use crate::problems::instances::unaware;
 use villein_config::entry::handler::EventFilter;
 use villein_core::command::{Command, CommandError, KeyRequest, QueryParams};
@@ -22,7 +23,6 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_model::filter::Filter;
 use villein_model::io::Conn;
-use villein_model::limits::{QUERY_LINGER, RPC_QUERY_TIMEOUT, RPC_STREAMS, WRONG_TOKENS};
 use villein_model::service::{self, SERVICES};
 use villein_model::tags::UNAVAILABLE_TAG;
 use villein_model::text::escape;
@@ -32,6 +32,10 @@ use villein_rpc::request::{self, Lock, Query, Respond, TagChange, UserEvent, VER
 use villein_rpc::response::{incomplete, refusal};
 use villein_rpc::voters::NO_VOTERS;
 use villein_rpc::{Reply as Body, Request, ResponseHeader};
+
+/// Delay between the last answer to a query and the end of the query. Some clients lose answers that they have not
+/// printed when the end arrives. Serf's own client does, and Serf's agent always sends the end late.
+const QUERY_LINGER: Duration = Duration::from_millis(200);
 
 impl Session {
     /// Handles one request.

@@ -15,7 +15,6 @@ use villein_core::member::Member;
 use villein_core::store::kv::{Found, Item};
 use villein_core::text::Text;
 use villein_model::filter::Filter;
-use villein_model::limits::RPC_SNAPSHOT_BYTES;
 use villein_model::records;
 use villein_model::service::{Instance, Provider, ServiceName};
 use villein_rpc::instances::{Instances, Listed};
@@ -25,6 +24,9 @@ use villein_rpc::request::MemberFilter;
 use villein_rpc::response::{self, Listing, MemberEvent};
 use villein_rpc::watch::MEMBER_LIST;
 use villein_rpc::{Record, Reply};
+
+/// Bytes of the snapshots that nobody reads, for RPC. Each has a copy of all members, so a large cluster keeps only the latest.
+const RPC_SNAPSHOT_BYTES: usize = 1 << 20;
 
 pub(super) type Lists = Listings<RpcList>;
 

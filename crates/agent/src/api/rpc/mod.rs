@@ -27,6 +27,9 @@ use crate::api::access::Need;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{RequestKind, Response};
+use crate::limits::{
+    RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_HANDSHAKE, RPC_INPUT_BYTES, RPC_LOOK_UP, RPC_QUERIES,
+};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use villein_config::Settings;
@@ -35,13 +38,20 @@ use villein_core::member::{Event, QueryKey};
 use villein_core::note::Level;
 use villein_core::time::{Instant, earliest};
 use villein_model::io::{Caller, Conn, ConnEvent, ConnOp};
-use villein_model::limits::{
-    RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_GREETING_BYTES, RPC_HANDSHAKE, RPC_INPUT_BYTES, RPC_INPUT_SMALL,
-    RPC_INPUT_TOTAL, RPC_LOOK_UP, RPC_QUERIES,
-};
+use villein_model::limits::ACCOUNT_BUFFERS;
 use villein_model::text::escape;
 use villein_rpc::response::{Joined, QueryAnswer, QueryRecord};
 use villein_rpc::{Record, Reply as Body};
+
+/// Bytes that are allocated for the unfinished RPC requests of all clients without full access.
+const RPC_INPUT_TOTAL: usize = ACCOUNT_BUFFERS;
+
+/// Bytes of requests that an RPC connection may have even beyond that: a full pipeline, and what arrives until reading stops.
+const RPC_INPUT_SMALL: usize = 2 * session::RPC_PIPELINE_BYTES;
+
+/// Bytes of requests that a client may send before its handshake and authentication: many times the size of these two.
+/// Unauthenticated clients on all connections together fill 4 MiB.
+const RPC_GREETING_BYTES: usize = 16 << 10;
 
 /// All RPC connections.
 #[derive(Debug, Default)]

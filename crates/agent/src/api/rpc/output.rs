@@ -5,10 +5,10 @@
 use super::lists::Lists;
 use crate::api::listing::Reader;
 use crate::cx::Cx;
+use crate::limits::RPC_WINDOW_BYTES;
 use std::collections::VecDeque;
 use villein_model::account::Account;
 use villein_model::io::{Conn, ConnOp};
-use villein_model::limits::RPC_WINDOW_BYTES;
 
 #[derive(Debug)]
 pub(super) struct Output {

@@ -16,6 +16,7 @@ use crate::api::access::Need;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::RequestId;
+use crate::limits::{RPC_BACKLOG_BYTES, RPC_BACKLOG_RECORDS};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_config::Settings;
@@ -25,12 +26,20 @@ use villein_core::note::Level;
 use villein_core::time::Instant;
 use villein_model::account::Account;
 use villein_model::io::{Caller, Conn, ConnOp};
-use villein_model::limits::{
-    RPC_BACKLOG_BYTES, RPC_BACKLOG_MEMBER_RECORDS, RPC_BACKLOG_RECORDS, RPC_OPEN_QUERIES, RPC_PIPELINE_BYTES,
-};
 use villein_model::records;
 use villein_rpc::response::{ExecRecord, LeaseRecord};
 use villein_rpc::{Decoder, Record, Reply, ResponseHeader};
+
+/// Bytes of waiting requests above which a connection is not read. This is enough to keep a client busy that sends many
+/// requests without waiting for answers.
+pub(super) const RPC_PIPELINE_BYTES: usize = 64 << 10;
+
+/// Member events that wait for one subscription. They may use more room than other records: a client that misses one has a wrong list of
+/// members from then on.
+const RPC_BACKLOG_MEMBER_RECORDS: usize = 2 * RPC_BACKLOG_RECORDS;
+
+/// Queries that one connection may still answer. Each is kept until its deadline; the oldest are dropped first.
+const RPC_OPEN_QUERIES: usize = 4096;
 
 /// Result of one step of a session.
 #[derive(Debug)]

@@ -7,11 +7,11 @@ use self::output::explained;
 use self::timeout::{Enforced, Limit, reason, redacted};
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
+use crate::limits::FILE_COMMAND;
 use villein_core::gotext;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus, Spawn};
-use villein_model::limits::FILE_COMMAND;
 use villein_model::text::escape;
 use villein_rpc::reload::CALLER_VARIABLE;
 

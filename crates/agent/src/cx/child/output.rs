@@ -3,8 +3,10 @@
 //! Programs such as `haproxy -c` and `nginx -t` print the error first, and end with a summary that only says that there was
 //! one. Invariant: the result is one line of bounded length.
 
-use villein_model::limits::REFUSAL_LINES;
 use villein_model::text::escape;
+
+/// Lines that are shown of a program that refuses a file, and characters of each.
+const REFUSAL_LINES: (usize, usize) = (3, 400);
 
 /// Words of lines that report a fault.
 const FAULTS: [&str; 7] = ["[alert]", "[emerg]", "[crit]", "error", "fatal", "failed", "invalid"];

@@ -4,9 +4,9 @@
 //! waits for [`HANDLER_GRACE`].
 
 use crate::cx::Cx;
+use crate::limits::HANDLER_GRACE;
 use villein_core::time::Instant;
 use villein_model::io::{ChildId, ChildStatus, Kill};
-use villein_model::limits::HANDLER_GRACE;
 use villein_model::text::escape;
 
 /// Time limit of a child: the next step to end it, and the time of that step.

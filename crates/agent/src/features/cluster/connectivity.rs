@@ -17,13 +17,24 @@ use std::collections::BTreeMap;
 
 use super::solitude::Solitude;
 use crate::cx::Cx;
+use crate::limits::LONELY_JOIN;
 use villein_config::Settings;
 use villein_core::note::Level;
 use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_model::contact::StaleReason;
-use villein_model::limits::{LONELY_DISCOVERY, LONELY_JOIN, REUNION, SILENT_PROBES};
+
+/// Probe intervals without a packet from anybody after which an agent with several live peers is partitioned. With two
+/// others, one that is heard of less often than this has lost ten packets in a row.
+const SILENT_PROBES: u32 = 3;
+
+/// Time for which an agent that was partitioned waits until its view is complete again. The members that it took for failed
+/// refute that within two seconds in a large cluster.
+const REUNION: Duration = Duration::from_secs(5);
+
+/// Time after which an agent that looks for others by multicast, and finds none, is the first of its cluster.
+const LONELY_DISCOVERY: Duration = Duration::from_secs(10);
 
 /// Observations of an agent about its cluster.
 #[derive(Debug)]

@@ -8,6 +8,7 @@
 
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, JoinOutcome, JoinPurpose, ReplyTo};
+use crate::limits::{JOIN_LOOKUPS, JOINS};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::Peekable;
 use std::net::SocketAddr;
@@ -19,8 +20,15 @@ use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_model::contact::ConnectFailure;
 use villein_model::io::{Lookup, ResolveId};
-use villein_model::limits::{HEALING_CONTACTS, JOIN_ADDRESSES, JOIN_LOOKUPS, JOINS};
 use villein_model::text::escape;
+
+/// Addresses in one join.
+const JOIN_ADDRESSES: usize = 1024;
+
+/// Addresses that are contacted in one such check. Each node that answers names all others that it knows, so a name
+/// with hundreds of addresses need not be contacted hundreds of times. If these addresses are dead, the next check
+/// tries others.
+const HEALING_CONTACTS: usize = 3;
 
 /// All running joins.
 #[derive(Debug, Default)]

@@ -15,10 +15,19 @@ use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, Kill, Printed, Signal};
-use villein_model::limits::{ENDING_QUESTION, LEAVE_ALLOWANCE, RELOAD_BEFORE_STOP};
 use villein_model::shutdown::{self, Departure, Ending};
 use villein_model::tags;
 use villein_model::text::escape;
+
+/// Time that a leave after a signal may take in the profiles `lan` and `local` (agent.md 7).
+const LEAVE_ALLOWANCE: Duration = Duration::from_secs(3);
+
+/// Timeout for systemd to report what it is about to do with the agent. It answers within some milliseconds, but an
+/// overloaded host takes seconds to start `systemctl`, and without the answer a restart would move all duties.
+const ENDING_QUESTION: Duration = Duration::from_secs(5);
+
+/// Time for which SIGINT or SIGTERM waits for the files of an earlier reload. A hung disk must not prevent a stop.
+const RELOAD_BEFORE_STOP: Duration = Duration::from_secs(2);
 
 /// Exit status for a start that would fail again until the settings are corrected: `EX_CONFIG` of `sysexits.h`. The
 /// package's systemd unit names it, so that the service is not restarted.

@@ -11,6 +11,7 @@ use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::request::{RequestId, Response};
+use crate::limits::HEALTH_PUBLISH_RETRY;
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use villein_config::enrollment::{Enrollment, KeyringOrigin};
@@ -22,10 +23,13 @@ use villein_core::note::Level;
 use villein_core::text::Secret;
 use villein_core::time::Instant;
 use villein_model::io::SaveId;
-use villein_model::limits::{HEALTH_PUBLISH_RETRY, KEPT_CHANGES};
 use villein_model::tags::TagChange;
 use villein_model::text::escape;
 use villein_model::text::gojson::{self, Object};
+
+/// Changes of tags and keys that wait to be written to their files: one for each client, and as many for the cluster's
+/// keys. If the disk takes a second for each, this many are minutes of work.
+const KEPT_CHANGES: usize = 512;
 
 /// Changes that are to be written to files.
 #[derive(Debug, Default)]

@@ -20,7 +20,16 @@ use villein_core::note::Level;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
-use villein_model::limits::{BOOTSTRAP_DIALERS, HEALING_PATIENCE, SLOW_LOOKUP};
+
+/// Most retry intervals between two checks of the seeds by a node that sees other members; the least is half as many.
+/// With the default of 30 s this is every 5 to 10 minutes.
+const HEALING_PATIENCE: u32 = 20;
+
+/// Time after which the addresses in `retry_join` no longer wait for its names.
+const SLOW_LOOKUP: Duration = Duration::from_millis(500);
+
+/// Members of a large cluster with that setting that check the join addresses in each `retry_interval`, at least.
+const BOOTSTRAP_DIALERS: u32 = 20;
 
 /// Pause between the early attempts of `retry_join`, which end when `retry_interval` is over.
 const EARLY_BACKOFF: Backoff = Backoff::unbounded(Duration::from_secs(1));

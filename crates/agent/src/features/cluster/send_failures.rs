@@ -12,9 +12,19 @@ use std::net::{IpAddr, SocketAddr};
 use villein_config::Settings;
 use villein_core::command::Command;
 use villein_core::note::Level;
-use villein_core::time::Instant;
-use villein_model::limits::{MUTE_PATIENCE, MUTE_REMINDER, SEND_SETTLED};
+use villein_core::time::{Duration, Instant};
 use villein_model::text::escape;
+
+/// Time for which all packets must have failed before the log says that none can be sent. This is longer than
+/// reconfiguring an interface takes, and shorter than a node goes on sending after it has lost sight of all others.
+const MUTE_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Time after which the next failure is logged again, so that an operator who reads the log once a day still sees it.
+const MUTE_REMINDER: Duration = Duration::from_secs(3600);
+
+/// Time without a reported failure after which a packet counts as sent. Drivers report failures at once, but a busy
+/// driver may have other inputs to report first.
+const SEND_SETTLED: Duration = Duration::from_secs(1);
 
 /// Recent results of sending on the gossip socket.
 #[derive(Debug)]

@@ -7,12 +7,20 @@
 
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
+use crate::limits::LONELY_JOIN;
 use villein_core::note::Level;
 use villein_core::snapshot::{Snapshot, Standing};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_model::contact::missing_members;
-use villein_model::limits::{LONELY_AGAIN, LONELY_JOIN, LONELY_LEADER};
+
+/// Time after which a starting agent that leads a duty without a quorum believes that its only peer has failed. Clients
+/// come to this host by then, and a peer that runs has had several chances to answer.
+const LONELY_LEADER: Duration = Duration::from_secs(10);
+
+/// Time for which an agent looks for others if its predecessor was alone. One that has returned meanwhile answers sooner, and
+/// DNS holds its queries for longer.
+const LONELY_AGAIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Solitude {

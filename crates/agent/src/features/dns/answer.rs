@@ -13,7 +13,10 @@ use super::targets::Targets;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use villein_core::text::Text;
 use villein_model::domain::{Domain, is_label};
-use villein_model::limits::DNS_RECORDS;
+
+/// Addresses or reverse names in an answer. They are those of the nearest members, and more than any client tries. SRV
+/// records are bounded only by the size of a message, because load balancers use all of them.
+const DNS_RECORDS: usize = 512;
 
 /// Seconds for which resolvers may keep an answer. Members come and go, and the agent answers from memory.
 const TTL: u32 = 1;

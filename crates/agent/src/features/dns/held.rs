@@ -12,9 +12,14 @@ use crate::cx::Cx;
 use crate::io::Outbox;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::io::{Conn, ConnOp};
-use villein_model::limits::{DNS_HELD, DNS_HOLD};
+
+/// Time after the start in which a query waits for the members and instances. The C library waits 5 s for an answer.
+const DNS_HOLD: Duration = Duration::from_secs(4);
+
+/// Queries that wait for the start or for an external name, and the length of each in bytes: the lookups of a busy host during a restart, in half a MiB.
+const DNS_HELD: (usize, usize) = (1024, 512);
 
 /// The queries and connections that wait.
 #[derive(Debug)]

@@ -9,7 +9,9 @@
 
 use super::name;
 use villein_model::domain::LABEL;
-use villein_model::limits::DNS_LOCAL_DATAGRAM;
+
+/// Bytes of an answer to a client on this host that offers as much: the most that a UDP datagram holds over IPv4.
+const DNS_LOCAL_DATAGRAM: u16 = 65_507;
 
 /// Types of records and questions.
 pub(super) mod kind {

@@ -31,13 +31,13 @@ use crate::io::Outbox;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use crate::limits::{DNS_CONNECTIONS, DNS_IDLE};
 use villein_config::Settings;
 use villein_core::member::MemberHead;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_model::io::{ConnEvent, ResolveId, Socket};
-use villein_model::limits::{DNS_CONNECTIONS, DNS_IDLE};
 use villein_model::text::escape;
 
 /// Everything that answers questions for names; it does nothing without a domain.

@@ -6,7 +6,10 @@
 //! would start again with each change.
 
 use villein_core::time::Duration;
-use villein_model::limits::DNS_NEAR;
+
+/// A host is about as near as the nearest one if its round trip is at most twice as long, plus this. It covers the zones
+/// of a cloud region and the error of estimates within a site, and is less than the way to another region.
+const DNS_NEAR: Duration = Duration::from_millis(5);
 
 /// Distance to a member that has not been measured yet.
 pub(super) const UNKNOWN: Duration = Duration::MAX;

@@ -5,10 +5,10 @@
 
 use crate::cx::buffers::trim;
 use crate::io::Outbox;
+use crate::limits::DNS_WINDOW_BYTES;
 use std::net::SocketAddr;
 use villein_core::time::Instant;
 use villein_model::io::{Conn, ConnOp};
-use villein_model::limits::DNS_WINDOW_BYTES;
 
 /// One connection.
 #[derive(Debug)]

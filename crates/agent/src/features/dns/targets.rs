@@ -9,11 +9,22 @@ use super::name;
 use crate::io::Outbox;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::io::{Lookup, ResolveId};
-use villein_model::limits::{
-    DNS_TARGET_FRESH, DNS_TARGET_LOOKUPS, DNS_TARGET_USABLE, DNS_TARGET_WAIT, DNS_TARGETS,
-};
+
+/// Time for which a query waits for the addresses of an external name. Forwarders give up after a few seconds.
+const DNS_TARGET_WAIT: Duration = Duration::from_secs(2);
+
+/// Age at which the addresses of an external name are looked up again, and at which a query waits for that. Managed databases fail over by
+/// changing a record that has a TTL of 5 s.
+const DNS_TARGET_FRESH: Duration = Duration::from_secs(2);
+const DNS_TARGET_USABLE: Duration = Duration::from_secs(5);
+
+/// External names whose addresses are cached.
+const DNS_TARGETS: usize = 1024;
+
+/// Lookups of external names at a time. Joins need the other half of the driver's threads.
+const DNS_TARGET_LOOKUPS: usize = 16;
 
 /// The first ID of these lookups. Joins count theirs from 0.
 const FIRST_LOOKUP: u64 = 1 << 63;

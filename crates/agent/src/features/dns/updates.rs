@@ -7,14 +7,20 @@ use super::index::{DUTY, Index, Source};
 use super::name;
 use super::rotation::UNKNOWN;
 use crate::cx::Cx;
+use crate::limits::DNS_INDEX_AGE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::Node;
 use villein_core::member::{Absence, MemberHead};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{DNS_CHANGES_SLICE, DNS_DISTANCES_SLICE, DNS_INDEX_AGE};
 use villein_model::service::Provider;
+
+/// Changed members that are indexed between two inputs, which takes a few milliseconds.
+const DNS_CHANGES_SLICE: usize = 64;
+
+/// Members whose distances are updated at once. An answer may wait for that.
+const DNS_DISTANCES_SLICE: usize = 512;
 
 #[derive(Debug, Default)]
 pub(super) struct Updates {

@@ -12,18 +12,26 @@ use std::net::IpAddr;
 use villein_config::guard::protocol::{self, EndedTerm, GuardOrder, GuardStatus};
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::floating::mac_text;
 use villein_model::io::Conn;
 use villein_model::io::tls::Validity;
 use villein_model::leaders::Table;
-use villein_model::limits::{DUTY_ADDRESSES, GUARD_PING, GUARD_PINGS_MISSED, GUARD_SILENCE};
+use villein_model::limits::DUTY_ADDRESSES;
 use villein_model::peer::PeerMessage;
 use villein_model::presence::Presence;
 use villein_model::text::escape;
 use villein_rpc::duties::GuardReport;
 use villein_rpc::request::{Ability, LockState};
 use villein_rpc::response::LeaseRecord;
+
+/// Time after which a guard that has not confirmed a renewal counts as hung.
+const GUARD_SILENCE: Duration = Duration::from_secs(5);
+
+/// Interval at which the guard of a standby is asked for its status, and the unanswered requests after which it counts as
+/// frozen. Requests are counted instead of seconds, so a stall of the agent reports nothing.
+const GUARD_PING: Duration = Duration::from_secs(5);
+const GUARD_PINGS_MISSED: u32 = 3;
 
 /// Why a standby whose guard is frozen cannot take over.
 pub(super) const FROZEN: &str = "its lock-guard process does not respond; send it SIGCONT, or else SIGKILL";

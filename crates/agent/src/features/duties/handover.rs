@@ -17,11 +17,13 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::Conn;
 use villein_model::leaders::{Table, Term};
-use villein_model::limits::MOVE_TIMEOUT;
 use villein_model::peer::{PeerMessage, trailer};
 use villein_model::text::escape;
 use villein_rpc::Reply;
 use villein_rpc::duties::{MoveDuty, Moved};
+
+/// Time that a requested move may take, besides the time that the leader has to stop. The target's claim lasts as long.
+const MOVE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The requests in progress. A connection has at most one, because its client waits for the reply.
 #[derive(Debug, Default)]

@@ -4,11 +4,11 @@ use super::elections::Survey;
 use super::summary::{ReportedOffers, Summary, merged};
 use crate::cx::Cx;
 use crate::cx::fanout::{Answers, NoAnswer};
+use crate::limits::LEASES_LISTED;
 use villein_core::lease::Leases;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_model::limits::LEASES_LISTED;
 use villein_model::peer::{KnownLease, KnownLeases, Offer, PeerMessage};
 use villein_model::voters::why_no_calls;
 

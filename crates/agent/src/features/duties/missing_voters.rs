@@ -6,10 +6,12 @@ use crate::cx::Cx;
 use villein_core::member::Status;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_model::limits::VOTER_MISSING;
+use villein_core::time::{Duration, Instant};
 use villein_model::text::escape;
 use villein_model::voters::why_no_calls;
+
+/// Time for which a voter may be missing before the log warns, and the pause between two warnings.
+const VOTER_MISSING: (Duration, Duration) = (Duration::from_mins(1), Duration::from_hours(1));
 
 /// Voters that are missing, each with the time of the next warning.
 #[derive(Debug, Default)]

@@ -5,11 +5,11 @@
 
 use super::{address, outdated};
 use crate::cx::Cx;
+use crate::limits::LEASE_WAYS;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::member::PeerKind;
 use villein_core::text::Text;
-use villein_model::limits::LEASE_WAYS;
 
 /// Addresses of agents by name.
 #[derive(Debug, Default)]

@@ -16,10 +16,12 @@ use std::net::Ipv4Addr;
 use villein_config::entry::duty::DutyRule;
 use villein_config::guard::protocol;
 use villein_core::text::Text;
-use villein_model::limits::SHARED_PASSES;
 use villein_model::marker::{CheckStage, Marker};
 use villein_model::presence::Presence;
 use xxhash_rust::xxh64::xxh64;
+
+/// Checks that the hosts of a duty with `may_fail` must pass side by side, to show that a standby can pass at all.
+const SHARED_PASSES: u32 = 3;
 
 /// The duties whose check this host has seen shared, each with the fingerprint of that check.
 pub(super) type Proofs = Vec<(Text, u64)>;

@@ -11,12 +11,18 @@ use super::Duties;
 use crate::cx::Cx;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_core::{election, lease};
-use villein_model::limits::{CLEARING, CLEARING_STUCK};
 use villein_model::shutdown::{Departure, Ending};
 use villein_model::text::escape;
 use villein_rpc::response::LeaseRecord;
+
+/// Longest time that a stopping agent waits for the jobs under its leases. Large databases need minutes to stop; a
+/// shutdown of the host must not hang for ever.
+const CLEARING: Duration = Duration::from_mins(10);
+
+/// Time for which a stopping agent waits for jobs that cannot be stopped. Most reasons are over by then, or stay.
+const CLEARING_STUCK: Duration = Duration::from_mins(1);
 
 /// End of the agent, as far as its duties are concerned.
 #[derive(Debug)]

@@ -14,6 +14,7 @@ use super::shared_checks::{Proofs, SharedChecks};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ListPart};
 use crate::cx::state_file::{Outcome, StateFile};
+use crate::limits::review_pause;
 use serde::{Deserialize, Serialize};
 use villein_core::catalog::Lists;
 use villein_core::member::Member;
@@ -21,14 +22,29 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
 use villein_model::io::{FileContents, FileId};
-use villein_model::limits::{
-    OUTAGE_HOST_NAME, PROBLEM_NAMES, REMOVAL_ANNOUNCED, REMOVAL_REFUTED, REMOVALS, STANDBY_LIST_AWAITED,
-    STANDBY_SETTLED, STANDBYS_REMEMBERED, review_pause,
-};
+use villein_model::limits::{OUTAGE_HOST_NAME, PROBLEM_NAMES};
 use villein_model::marker::Marker;
 use villein_model::out_of_service::{self, OutOfService};
 use villein_model::presence::Presence;
 use villein_rpc::response::Duty;
+
+/// Standbys of a duty that each of its hosts remembers, and as many in maintenance. Others take their places when they go.
+const STANDBYS_REMEMBERED: usize = 8;
+
+/// Time after which a standby that has returned without offering its duty has dropped it. Its list may wait for Docker.
+const STANDBY_LIST_AWAITED: Duration = Duration::from_secs(30);
+
+/// Time for which a host must have offered a duty before it replaces a lost standby. An agent publishes its list within half of it.
+const STANDBY_SETTLED: Duration = Duration::from_secs(10);
+
+/// Removed hosts that an agent announces at once: an eighth of its list.
+const REMOVALS: usize = 32;
+
+/// Time for which it announces each. A host that reboots meanwhile still learns of the removal.
+const REMOVAL_ANNOUNCED: Duration = Duration::from_hours(1);
+
+/// Time after which a removed host that is alive has refuted its removal.
+const REMOVAL_REFUTED: Duration = Duration::from_secs(2);
 
 /// First bytes of the file. The [`Peers`] follow in postcard, and since 0.8 the [`Proofs`], which earlier releases ignore.
 const MAGIC: &[u8] = b"villein standbys 1\n";

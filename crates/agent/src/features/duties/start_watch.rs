@@ -6,10 +6,12 @@ use super::guards::Guards;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::leaders::Term;
-use villein_model::limits::MOVE_POLL;
 use villein_model::peer::PeerMessage;
+
+/// Interval at which the target of a move is asked whether the duty has started. An operator waits for the answer.
+const MOVE_POLL: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StartWatch {

@@ -13,6 +13,7 @@ use crate::cx::child::timeout::reason;
 use crate::cx::ids::{ChildOwner, FileOwner};
 use crate::cx::request::{RequestId, Response};
 
+use crate::limits::WRITABLE_RETRY;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use villein_config::entry::duty::DutyRule;
@@ -23,9 +24,12 @@ use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus, Conn, Contents, FileContents, FileId, FileOp, Kill, Printed};
-use villein_model::limits::{GUARD_LOOK, WRITABLE_RETRY};
 use villein_model::text::escape;
 use villein_rpc::response::LeaseRecord;
+
+/// Interval between checks that the guard of an earlier agent is still running. It connects to the next agent within a tenth
+/// of a second.
+const GUARD_LOOK: Duration = Duration::from_millis(250);
 
 /// Pause before a guard that has exited by itself is restarted. It is reset by a run that outlasts the longest pause.
 const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));

@@ -13,11 +13,16 @@ use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
 use villein_core::member::{Absence, CallNews, PeerKind, Status};
 use villein_model::io::{ChildStatus, Conn};
-use villein_model::limits::{EXEC_INPUT, EXEC_POSTPONED};
 use villein_model::peer::{PeerMessage, Piece, Request, trailer};
 use villein_model::text::escape;
 use villein_rpc::response::{ExecEnd, ExecRecord};
 use villein_rpc::{Text, request};
+
+/// Bytes of a command line, and of its input.
+const EXEC_INPUT: usize = 1 << 20;
+
+/// Commands of `exec` that wait for the end of a restart. Each may hold 1 MiB of input.
+const EXEC_POSTPONED: usize = 256;
 
 /// Refusal of a command for which there is no room.
 const TOO_MANY: &str = "this agent has too many commands in progress: run fewer at once (-at-once)";

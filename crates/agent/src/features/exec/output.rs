@@ -6,8 +6,10 @@
 use std::collections::VecDeque;
 use villein_core::excerpt;
 use villein_model::io::{ChildStatus, Printed};
-use villein_model::limits::EXEC_PART;
 use villein_model::peer::{PeerMessage, Piece};
+
+/// Bytes of a command's output that are sent in one part. Of each command that is asked for, one part is under way.
+const EXEC_PART: usize = 64 << 10;
 
 /// Output that is not sent yet, and the end of the command.
 #[derive(Debug)]

@@ -19,11 +19,24 @@ use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::note::Level;
 use villein_core::rng::Rng;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus, FileContents, FileId, Printed, Program};
-use villein_model::limits::{EXEC_HISTORY_WAIT, EXEC_LOGGED_NAME, EXEC_NONCE_LIFETIME, EXEC_RUNNING};
 use villein_model::peer::{PeerMessage, Request, trailer};
 use villein_model::text::escape;
+
+/// Commands of other hosts that run here at once: more than people start on one host at a time. Each may print 2 MiB
+/// that are kept.
+const EXEC_RUNNING: usize = 16;
+
+/// Time in which the signature for a nonce must arrive. A host in between can delay a signed command by this much. It
+/// exceeds the silence that ends a call, so a slow network ends no request that would run unsigned.
+pub(super) const EXEC_NONCE_LIFETIME: Duration = Duration::from_secs(30);
+
+/// Time for which a request waits for the state file that says whether it must be signed. A slower disk is hung.
+pub(super) const EXEC_HISTORY_WAIT: Duration = Duration::from_secs(10);
+
+/// Bytes of a requester's user and node name in the log. The requester chooses both, and must not push the signer off the line.
+const EXEC_LOGGED_NAME: usize = 256;
 
 const UNSIGNED: &str = "this host runs only signed requests: use 'villein exec -signing-key=PATH'";
 const EXPIRED: &str = "the signature did not arrive in time: run the command again";

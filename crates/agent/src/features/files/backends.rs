@@ -10,10 +10,12 @@ use villein_config::entry::file::{FileRule, Probing};
 use villein_core::text::Text;
 use villein_model::host::Host;
 use villein_model::io::is_link_local;
-use villein_model::limits::BACKENDS_PROBED_ONCE;
 use villein_model::render::mentions::Mentions;
 use villein_model::service::Services;
 use villein_template::Names;
+
+/// The most backends of a file that are probed without `probe_backends`. One pass over them takes over three minutes.
+const BACKENDS_PROBED_ONCE: usize = 2000;
 
 /// An address to which a file sends traffic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

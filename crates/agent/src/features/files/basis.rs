@@ -14,16 +14,18 @@ use villein_core::catalog::List;
 use villein_core::member::{Member, MemberHead, Status};
 use villein_core::snapshot::Snapshot;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::contact::StaleReason;
 use villein_model::host::Host;
-use villein_model::limits::LONELY_FILES;
 use villein_model::records::of_member;
 use villein_model::render::Form;
 use villein_model::render::selector::{Choice, Chosen, choose_services};
 use villein_model::service::{Provider, ServiceName, Services};
 use villein_rpc::response;
 use villein_template::Names;
+
+/// Time after which a starting agent that has not joined makes its files from the stored state, which may be outdated.
+const LONELY_FILES: Duration = Duration::from_secs(3);
 
 /// What a file is made from.
 #[derive(Clone, Debug, Default)]

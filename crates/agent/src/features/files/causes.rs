@@ -4,10 +4,12 @@
 
 use std::fmt;
 use villein_core::text::Text;
-use villein_model::limits::FILE_CAUSES_NAMED;
 use villein_model::service::Health;
 use villein_model::service::changes::Change;
 use villein_model::text::escape;
+
+/// Changed instances and hosts that the log names when a file is written. More would not fit a line.
+const FILE_CAUSES_NAMED: usize = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Causes {

@@ -7,7 +7,10 @@ use crate::cx::Cx;
 use villein_core::Node;
 use villein_core::member::{Absence, MemberHead, Status};
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::LEAVE_GRACE;
+
+/// Time for which a member stays in a hosts file after a leave that may be a restart. It covers a restart or an upgrade of
+/// its agent; a host that is gone for good should not resolve for much longer.
+const LEAVE_GRACE: Duration = Duration::from_secs(60);
 
 /// Whether this member has left, but may only be rebooting or restarting.
 pub(crate) fn may_return(name: &[u8], node: &Node) -> bool {

@@ -11,13 +11,22 @@ use super::update::sidecars::check_command;
 use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
 use crate::cx::ids::ChildOwner;
+use crate::limits::FILE_COMMAND;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus};
-use villein_model::limits::{DISK_CHECK_INTERVAL, DISK_CHECK_POSTPONED, DISK_CHECK_SOON, FILE_COMMAND};
 use villein_model::text::escape;
+
+/// Interval at which `check` runs on a file as it is on the disk. Checks load whole configurations, so they are not cheap.
+const DISK_CHECK_INTERVAL: Duration = Duration::from_hours(1);
+
+/// The same after a start, a reload or a failure.
+const DISK_CHECK_SOON: Duration = Duration::from_secs(60);
+
+/// The same if a round works on the file.
+const DISK_CHECK_POSTPONED: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct DiskChecks {

@@ -17,6 +17,7 @@ use super::schedule::{Schedule, Urgency};
 use super::update::{ProcessView, Program, Purpose, Revisions, Target, Task};
 use super::verdicts::Sighting;
 use crate::cx::Cx;
+use crate::limits::FILE_LOOK;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use villein_config::entry::file::{FileRule, Probing};
@@ -25,7 +26,6 @@ use villein_core::backoff::Backoff;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::contact::StaleReason;
-use villein_model::limits::FILE_LOOK;
 use xxhash_rust::xxh64::xxh64;
 
 /// Pause before a program that does not run its file is asked again. The usual interval limits it.

@@ -8,13 +8,13 @@ use super::group::{Group, Reader, Share};
 use super::manifest::Manifest;
 use super::update::{Purpose, Revisions};
 use crate::cx::Cx;
+use crate::limits::FILE_ROUNDS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use villein_config::entry::file::FileRule;
 use villein_config::generation::Withdrawn;
 use villein_core::time::Instant;
 use villein_model::contact::StaleReason;
-use villein_model::limits::FILE_ROUNDS;
 
 #[derive(Debug, Default)]
 pub(super) struct Groups {

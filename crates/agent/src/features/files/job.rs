@@ -21,13 +21,15 @@ use std::sync::Arc;
 use villein_config::entry::file::FileRule;
 use villein_core::member::Status;
 use villein_model::host::{Distances, Host};
-use villein_model::limits::FILE_PARTIAL_RENDERS;
 use villein_model::render::extras::Extras;
 use villein_model::render::revision::Revision;
 use villein_model::render::selector::{Chosen, choose_services, omit_expelled};
 use villein_model::render::{Contents, Form, keep_last, prometheus};
 use villein_model::service::ServiceName;
 use villein_template::Names;
+
+/// Renders in which a template may ask for further services. After that it gets all of them.
+const FILE_PARTIAL_RENDERS: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct Job {

@@ -2,10 +2,10 @@
 //!
 //! A drain waits for every file that has the host, also if the host no longer matches the file's entry.
 
+use crate::limits::REVISIONS_KNOWN;
 use std::collections::{BTreeSet, VecDeque};
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_model::limits::REVISIONS_KNOWN;
 use villein_model::render::revision::Revision;
 
 #[derive(Debug, Default)]

@@ -68,14 +68,16 @@ use villein_core::member::{Member, Status};
 use villein_core::snapshot::Snapshot;
 use villein_core::store::kv;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::contact::StaleReason;
 use villein_model::io::mounts::FoundMounts;
 use villein_model::io::processes::Observation;
 use villein_model::io::{ChildId, ChildStatus, FileContents, FileId};
-use villein_model::limits::FILE_GLANCE;
 use villein_model::service::Provider;
 use villein_model::service::changes::Change;
+
+/// Interval at which files are scheduled while members change. Each time visits all files.
+const FILE_GLANCE: Duration = Duration::from_millis(20);
 
 /// All generated files.
 #[derive(Debug, Default)]

@@ -8,10 +8,17 @@ use super::file::GeneratedFile;
 use super::groups::Groups;
 use crate::cx::Cx;
 use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::io::mounts::{FoundMounts, MountGap, MountedCopy};
-use villein_model::limits::{MOUNTS_ANSWER, MOUNTS_INTERVAL, MOUNTS_OUTDATED, MOUNTS_PAUSE};
 use villein_model::text::escape;
+
+/// Least time between two searches for mounted files: after a change, while a copy is outdated, and otherwise.
+const MOUNTS_PAUSE: Duration = Duration::from_millis(100);
+const MOUNTS_OUTDATED: Duration = Duration::from_secs(2);
+const MOUNTS_INTERVAL: Duration = Duration::from_secs(40);
+
+/// Time for which drains wait for such a search. It takes milliseconds.
+const MOUNTS_ANSWER: Duration = Duration::from_secs(5);
 
 /// Identifies the contents of a file by the time at which this agent has written them.
 type Version = Option<Instant>;

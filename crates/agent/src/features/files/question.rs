@@ -4,12 +4,12 @@ use super::update::Reply;
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use crate::cx::ids::ChildOwner;
+use crate::limits::LOADED_ANSWER;
 use villein_config::entry::check::Url;
 use villein_config::entry::file::RevisionSource;
 use villein_config::entry::http_check::HttpCheck;
 use villein_core::time::Instant;
 use villein_model::io::{ChildId, ChildStatus, ProbeErrorKind, UrlProbe, http_response};
-use villein_model::limits::LOADED_ANSWER;
 use villein_model::render::revision::Revision;
 use villein_model::text::escape;
 

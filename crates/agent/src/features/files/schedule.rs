@@ -6,7 +6,9 @@
 
 use villein_core::backoff::Backoff;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::SETTLE_MAX;
+
+/// Longest time that changes may delay a file, in units of `settle`.
+const SETTLE_MAX: u32 = 10;
 
 /// Pause before a file is tried again after a failure.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(5));

@@ -9,15 +9,18 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{KvAsk, KvClient};
 use crate::cx::state_file::{self, StateFile};
+use crate::limits::CONSUL_WAIT;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::store::encode;
 use villein_core::store::kv::{Block, Error, Found, Outcome, Scope};
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::encryption::{EncryptedPrefixes, KeyFault};
 use villein_model::io::{FileContents, FileId};
-use villein_model::limits::{CONSUL_WAIT, VALUE_WAIT};
 use xxhash_rust::xxh64::xxh64;
+
+/// Time for which a file waits for a value that is not cached, and the pause after a failed read.
+const VALUE_WAIT: Duration = Duration::from_secs(1);
 
 const MAGIC: &[u8] = b"villein values 1\n";
 

@@ -14,8 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use villein_core::wire::native;
 use villein_model::io::{FileContents, FileId};
-use villein_model::limits::REJECTED_TEMPLATES;
 use xxhash_rust::xxh64::xxh64;
+
+/// Rejected templates that are remembered for each file. An operator tries a few, and may go back to one.
+const REJECTED_TEMPLATES: usize = 8;
 
 /// First bytes of the file. A list of hashes of paths, each with its [`Verdict`], follows in postcard. A second such
 /// list with each [`History`] ends it, unless that would be empty.

@@ -4,12 +4,12 @@
 //! are held. Invariant: what is stored for a restart has no decrypted value, and no value that was never accepted.
 
 use super::report::HoldReason;
+use crate::limits::UNVERIFIED_KEYS;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::store::kv::{Entry, Found, Item, Scope};
 use villein_core::text::Text;
 use villein_model::encryption::{EncryptedPrefixes, Fault, KeyFault, has_header, is_in_scope};
-use villein_model::limits::UNVERIFIED_KEYS;
 
 /// The plain values of a scope, or why its files are held.
 pub(super) type Values = Result<Arc<Found>, HoldReason>;

@@ -11,14 +11,17 @@ use super::file::GeneratedFile;
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
 use serde::{Deserialize, Serialize};
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_core::wire::native;
 use villein_model::io::{FileContents, FileId};
-use villein_model::limits::LOST_SERVICE_REVIEW;
 use villein_model::render::template::Template;
 use villein_model::service::retirement::Retirement;
 use villein_model::service::{ServiceName, Services, is_name};
 use villein_template::Names;
+
+/// Interval between checks for a dismissal, while a generated file has lost a service. It is well below `SERVICE_MISSED`, for
+/// which a dismissal is announced.
+const LOST_SERVICE_REVIEW: Duration = Duration::from_mins(1);
 
 /// First bytes of the file. A [`Saved`] follows in postcard.
 const MAGIC: &[u8] = b"villein file-services 1\n";

@@ -1,9 +1,9 @@
 //! The state of the event handlers, as other layers read it.
 
 use super::Handlers;
+use crate::limits::HANDLER_FAULT_MEMORY;
 use villein_config::lint::command::program_name;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::HANDLER_FAULT_MEMORY;
 
 /// State of all handlers. It names a handler by its program alone, because the rest of a command may be secret.
 #[derive(Clone, Copy, Debug)]

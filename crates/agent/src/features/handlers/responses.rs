@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::features::handlers::script::Asked;
+use crate::limits::HELD_ANSWERS;
 use villein_core::command::{Command, CommandError, Reply};
 use villein_core::member::QueryKey;
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_model::limits::HELD_ANSWERS;
 use villein_model::text::escape;
 
 /// Queries that handlers are working on.

@@ -3,13 +3,13 @@
 use super::{HandlerCounts, Handlers, Input};
 use crate::cx::effect::Effect;
 use crate::cx::testing::TestCx;
+use crate::limits::HANDLER_FAULT_MEMORY;
 use villein_config::entry::handler::Handler;
 use villein_config::testing::config;
 use villein_core::command::Command;
 use villein_core::member::{Event, QueryKey};
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus, Printed, Spawn};
-use villein_model::limits::HANDLER_FAULT_MEMORY;
 
 struct Bench {
     test: TestCx,

@@ -10,19 +10,28 @@ use super::spread::{Contention, Slot};
 use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
 use crate::cx::ids::ChildOwner;
+use crate::limits::CHECK_AWAITED;
 use villein_config::entry::check::{CheckRule, CheckTarget, Method};
 use villein_config::entry::service::ReportedState;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::tls::Validity;
 use villein_model::io::{ChildId, ChildStatus, Clock, http_response};
-use villein_model::limits::{CHECK_AWAITED, INSTANCE_WARM_UP, INSTANCE_WARM_UP_PAUSE, UNVERIFIED_CHECK};
 use villein_model::monitor::{self, Monitor, Policy, Retry, Transition};
 use villein_model::mysql;
 use villein_model::service::check_state::{CheckState, Schedule, Status};
 use villein_model::service::consul_check::Heartbeat;
 use villein_model::service::endpoint::Endpoint;
 use villein_model::text::escape;
+
+/// Time in which a new container or registration counts as starting while its check fails, and the pause between its
+/// runs then. Most servers need a moment to open their port.
+const INSTANCE_WARM_UP: Duration = Duration::from_secs(5);
+const INSTANCE_WARM_UP_PAUSE: Duration = Duration::from_millis(250);
+
+/// Interval of the checks of containers while Docker is away, and for how long. A check must fall into the moment between
+/// the end of one container and the start of another on its port.
+const UNVERIFIED_CHECK: (Duration, Duration) = (Duration::from_millis(250), Duration::from_mins(2));
 
 #[derive(Debug)]
 pub(super) struct Check {

@@ -9,10 +9,12 @@ use crate::cx::child::Command;
 use std::net::IpAddr;
 use villein_config::entry::service::{ServiceRule, Source};
 use villein_core::time::Instant;
-use villein_model::limits::INSTANCE_FAILURE;
 use villein_model::service::State;
 use villein_model::service::check_state::Status;
 use villein_model::service::endpoint::{Endpoint, WARNING_TAG, label};
+
+/// Bytes of the failure that other hosts learn about an instance.
+const INSTANCE_FAILURE: usize = 80;
 
 #[derive(Debug)]
 pub(super) struct LocalService {
@@ -45,7 +47,7 @@ impl LocalService {
         for check in &mut checks {
             check.has_siblings = rule.checks.len() > 1;
         }
-        let is_expected = !checks.iter().any(|check| check.is_failing());
+        let is_expected = !checks.iter().any(Check::is_failing);
         LocalService { is_expected, instance_label: instance_label(&rule), rule, checks }
     }
 
@@ -119,7 +121,7 @@ impl LocalService {
 
     /// Whether it fails; `None` while that is not known.
     fn verdict(&self) -> Option<bool> {
-        Some(self.worst()).filter(|check| !check.is_pending).map(|check| check.is_failing())
+        Some(self.worst()).filter(|check| !check.is_pending).map(Check::is_failing)
     }
 
     pub(super) fn saved(&self, boot: &str) -> SavedService {

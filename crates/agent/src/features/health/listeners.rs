@@ -7,9 +7,11 @@ use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use std::net::IpAddr;
 use villein_config::entry::check::listeners;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus};
-use villein_model::limits::LISTENERS_PAUSE;
+
+/// Shortest pause between two queries for the listening sockets that no check needs. They only feed a warning.
+const LISTENERS_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Listeners {

@@ -42,6 +42,7 @@ use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::request::{Maintenance, RegisterError, RequestId, Response};
 use crate::cx::state_file::StateFile;
 use crate::cx::{Cx, child};
+use crate::limits::HEALTH_PUBLISH_RETRY;
 use villein_config::Settings;
 use villein_config::entry::check::CheckRule;
 use villein_config::entry::service::ServiceRule;
@@ -55,12 +56,14 @@ use villein_core::time::Instant;
 use villein_model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK, Removal};
 use villein_model::io::tls::Validity;
 use villein_model::io::{ChildId, ChildStatus, Clock, FileContents, FileId};
-use villein_model::limits::{HEALTH_PUBLISH_RETRY, INSTANCE_CHECKS};
 use villein_model::marker::Marker;
 use villein_model::service::check_state::CheckState;
 use villein_model::service::{self, SERVICES, State};
 use villein_model::tags::{self, TagChange, UNAVAILABLE_TAG};
 use villein_model::text::escape;
+
+/// Checks of containers and registrations that run at once. If they all hang, handlers and the checks of the configuration still find room.
+const INSTANCE_CHECKS: usize = 64;
 
 /// The health feature.
 #[derive(Debug, Default)]

@@ -16,9 +16,11 @@ use villein_model::io::tls::Validity;
 use villein_model::io::{
     ChildId, ChildStatus, GrpcCall, Probe, ProbeError, ProbeErrorKind, UrlProbe, http_response,
 };
-use villein_model::limits::CHECK_REDIRECTS;
 use villein_model::mysql;
 use villein_model::text::escape;
+
+/// Redirects that a check follows, as in Consul.
+const CHECK_REDIRECTS: u8 = 10;
 
 /// A run in progress.
 #[derive(Debug)]

@@ -3,6 +3,7 @@
 use super::Health;
 use super::check::{Check, CheckResult};
 use super::services::has_own_socket;
+use crate::limits::CLOCK_STEP;
 use std::fmt;
 use std::net::IpAddr;
 use villein_config::entry::check::{CheckRule, CheckTarget};
@@ -12,7 +13,6 @@ use villein_core::time::Instant;
 use villein_model::drain::{Drain, DrainReason};
 use villein_model::io::Clock;
 use villein_model::io::tls::Validity;
-use villein_model::limits::CLOCK_STEP;
 use villein_model::marker;
 use villein_model::out_of_service::Reason;
 use villein_model::problem::listed;

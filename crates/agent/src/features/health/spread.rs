@@ -7,10 +7,24 @@ use std::collections::BTreeSet;
 
 use super::check::Check;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{
-    CHECK_CONTENDED, CHECK_FIRST_BURST, CHECK_FIRST_GAP, CHECK_FIRST_RUNS, CHECK_OVERLAP_SHARE,
-    CHECK_PHASE_STEP,
-};
+
+/// Checks whose first runs begin together. A host with a few checks is then in service as early as possible.
+const CHECK_FIRST_BURST: usize = 4;
+
+/// Pause between the first runs of further checks.
+const CHECK_FIRST_GAP: Duration = Duration::from_millis(250);
+
+/// Time within which all first runs begin, however many there are.
+const CHECK_FIRST_RUNS: Duration = Duration::from_secs(4);
+
+/// Longest time over which checks are spread that have timed out beside each other.
+const CHECK_CONTENDED: Duration = Duration::from_secs(10);
+
+/// Other checks explain a timeout only if they have overlapped the run for at least the timeout divided by this.
+const CHECK_OVERLAP_SHARE: u32 = 4;
+
+/// The phases of checks are multiples of this, so that hundreds of checks share their wake-ups.
+const CHECK_PHASE_STEP: Duration = Duration::from_millis(20);
 
 /// The place of a check among those of its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

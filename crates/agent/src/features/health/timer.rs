@@ -4,10 +4,13 @@
 //! a time of day, because nothing else carries over to the next boot.
 
 use crate::cx::Cx;
+use crate::limits::CLOCK_STEP;
 use std::fmt;
 use villein_core::time::Duration;
 use villein_model::drain::fingerprint;
-use villein_model::limits::{CLOCK_STEP, LAST_DATE};
+
+/// The end of the year 9999, in seconds since 1970. No release reads a later end of a drain.
+const LAST_DATE: i64 = 253_402_300_799;
 
 /// A reading of the clocks.
 #[derive(Clone, Copy, Debug)]

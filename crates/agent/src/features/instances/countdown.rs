@@ -2,8 +2,11 @@
 //!
 //! Invariant: a grace is never added to the stored limit, so several restarts give no more of it than one.
 
+use crate::limits::TTL_TICK;
 use villein_core::time::Duration;
-use villein_model::limits::TTL_STALL_GRACE;
+
+/// Time that a stall adds beyond its measured length, because it may have begun right after the previous tick.
+const TTL_STALL_GRACE: Duration = TTL_TICK;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Countdown {

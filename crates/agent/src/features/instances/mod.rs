@@ -30,17 +30,27 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{AsSent, InstanceChange, RegisterError, RequestId, Response};
 use crate::cx::state_file::{Outcome, StateFile, Version};
+use crate::limits::{TTL_STALL, TTL_TICK};
 use villein_config::entry::service::ServiceRule;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{FileContents, FileId};
-use villein_model::limits::{
-    DOCKER_START, INSTANCES_UNREAD, TTL_RESTART_GRACE, TTL_STALL, TTL_STORE_PAUSE, TTL_TICK,
-};
 use villein_model::service::check_state::{CheckState, Status};
 use villein_model::service::endpoint::is_id;
 use villein_model::service::retirement::Retirement;
 use villein_model::service::twin::Twin;
+
+/// Time for which an agent that starts waits for Docker before it announces its other instances.
+const DOCKER_START: Duration = Duration::from_secs(5);
+
+/// Time for which others keep the instances of the previous agent while a host that has booted waits for a hung disk.
+const INSTANCES_UNREAD: Duration = Duration::from_secs(10);
+
+/// Time that a restart of the agent adds to a TTL, for the renewals that were refused or not stored.
+const TTL_RESTART_GRACE: Duration = Duration::from_secs(10);
+
+/// Shortest time between two writes that only renewals cause. The grace above must exceed it.
+const TTL_STORE_PAUSE: Duration = Duration::from_secs(5);
 
 /// The instances feature.
 #[derive(Debug, Default)]

@@ -6,10 +6,13 @@ use std::collections::BTreeMap;
 
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ListPart};
+use crate::limits::CATALOG_SEARCH;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{CATALOG_SEARCH, RETIRED};
 use villein_model::marker::Marker;
 use villein_model::service::retirement::Retirement;
+
+/// Services that one host can declare as removed on purpose, and for how long: a little longer than others miss them.
+const RETIRED: (usize, Duration) = (128, Duration::from_mins(11));
 
 /// By the name in lower case, each with the uptime at which it began.
 pub(super) type Declarations = BTreeMap<String, (Retirement, Duration)>;

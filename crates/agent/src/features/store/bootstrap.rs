@@ -13,9 +13,14 @@ use villein_core::note::Level;
 use villein_core::store::{Command, Host};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{BOOTSTRAP_PATIENCE, BOOTSTRAP_PAUSE};
 use villein_model::text::escape;
 use villein_model::text::time::span;
+
+/// Time after an agent's start in which a bootstrap may still wait for hosts that are being provisioned.
+const BOOTSTRAP_PATIENCE: Duration = Duration::from_mins(5);
+
+/// Pause between two looks at whether `bootstrap_expect` allows the store to be created.
+const BOOTSTRAP_PAUSE: Duration = Duration::from_secs(5);
 
 /// Exists until this host knows of a store.
 #[derive(Debug)]

@@ -7,6 +7,7 @@
 use super::mailbox::{Letter, Mailbox};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
+use crate::limits::{STORE_QUEUE, STORE_WINDOW};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use villein_core::command::{Command, Reply};
@@ -15,12 +16,20 @@ use villein_core::limits::NODES;
 use villein_core::member::CallNews;
 use villein_core::store::Envelope;
 use villein_core::store::kv::PageId;
-use villein_core::time::Instant;
-use villein_model::limits::{
-    STORE_ACK, STORE_CALL_IDLE, STORE_CALL_STALLED, STORE_CALL_TURN, STORE_CALLS, STORE_QUEUE,
-    STORE_SLOW_CALLS, STORE_WINDOW,
-};
+use villein_core::time::{Duration, Instant};
 use villein_model::peer::PeerMessage;
+
+/// Calls for longer messages that stay open in each direction, beside those with replicas and the slow ones.
+const STORE_CALLS: usize = 16;
+
+/// Time after which such a call is slow, and makes way for the next one; and the number of slow calls at which no more begin.
+const STORE_CALL_TURN: Duration = Duration::from_secs(1);
+const STORE_SLOW_CALLS: usize = 96;
+
+/// Longest delay of an acknowledgement, and the times after which such a call ends: when idle, and without one.
+const STORE_ACK: Duration = Duration::from_millis(100);
+const STORE_CALL_IDLE: Duration = Duration::from_secs(1);
+const STORE_CALL_STALLED: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Channels {

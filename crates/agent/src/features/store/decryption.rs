@@ -5,14 +5,17 @@
 
 use crate::cx::Cx;
 use crate::cx::request::KvAsk;
+use crate::limits::UNVERIFIED_KEYS;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use villein_core::store::kv::{Found, Op, Query, Read, Request, Scope, Verb};
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::account::Account;
 use villein_model::encryption::{Decrypted, Decrypting, EncryptedPrefixes, Expected, Fault, KeyFault};
-use villein_model::limits::{UNVERIFIED_KEYS, UNVERIFIED_RECHECK};
+
+/// Pause between two reads of the unverified values that clients have met, which show whether they have been repaired.
+const UNVERIFIED_RECHECK: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(super) struct Decryption {

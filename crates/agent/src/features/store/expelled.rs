@@ -6,8 +6,12 @@
 use super::Store;
 use super::requests::Waiter;
 use crate::cx::Cx;
+use crate::limits::STORE_REQUESTS;
 use villein_core::store::{Command, Request, VoterList};
-use villein_model::limits::{STORE_REQUESTS, STORE_UNSEAT_PAUSE};
+use villein_core::time::Duration;
+
+/// Pause between two requests of a sealed leader to remove the seat of an expelled host. One is carried out after 2 s of silence.
+const STORE_UNSEAT_PAUSE: Duration = Duration::from_secs(1);
 
 impl Store {
     pub(super) fn unseat_expelled(&mut self, cx: &mut Cx<'_>) {

@@ -5,8 +5,10 @@
 
 use villein_core::store::kv::Ask;
 use villein_core::store::{ToReplica, frame};
-use villein_core::time::Instant;
-use villein_model::limits::STORE_PING_DELAY;
+use villein_core::time::{Duration, Instant};
+
+/// Longest wait of a ping for another message to the replica. Its sender looks for another replica after twice that.
+const STORE_PING_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(super) struct Feed {

@@ -9,11 +9,14 @@ use crate::cx::Cx;
 use villein_core::member::{Member, Status};
 use villein_core::store::{self, Host, HostChange, Link};
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_model::limits::STORE_HOSTS_PAUSE;
+use villein_core::time::{Duration, Instant};
 use villein_model::out_of_service::is_in_maintenance;
 use villein_model::presence::Presence;
 use villein_model::voters::zone;
+
+/// Pause between two updates of members for the leading replica, for each member and at most. In a large cluster, members change all the
+/// time. In a small one, a host that has just joined may be the only one that can take a vote.
+const STORE_HOSTS_PAUSE: [Duration; 2] = [Duration::from_micros(250), Duration::from_millis(250)];
 
 /// The members as the leading replica has them.
 #[derive(Debug)]

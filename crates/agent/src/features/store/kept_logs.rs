@@ -5,8 +5,10 @@
 use crate::cx::Cx;
 use villein_core::store::{Link, ReplicaId};
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::STORE_KEPT_LOGS_RECHECK;
 use villein_model::text::escape;
+
+/// Pause between two looks at whether the logs that were set aside are still there.
+const STORE_KEPT_LOGS_RECHECK: Duration = Duration::from_secs(5);
 
 /// Time for a replica to rename its log.
 const RENAME: Duration = Duration::from_secs(1);

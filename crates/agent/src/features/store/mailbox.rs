@@ -6,8 +6,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use villein_core::store::kv::PageId;
-use villein_core::time::Instant;
-use villein_model::limits::STORE_ANSWER_WANTED;
+use villein_core::time::{Duration, Instant};
+
+/// Time after an agent's last question for which its answer is kept. One that waits asks every second.
+const STORE_ANSWER_WANTED: Duration = Duration::from_millis(2500);
 
 #[derive(Debug)]
 pub(super) struct Letter {

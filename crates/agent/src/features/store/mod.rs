@@ -59,11 +59,13 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_model::encryption::Fault as ValueFault;
 use villein_model::io::{Conn, Contents, FileContents, FileId, FileOp};
-use villein_model::limits::STORE_SEARCHES_MIN;
 use villein_model::shutdown::{Departure, Ending};
 use villein_model::text::escape;
 use villein_model::voters::Voters;
 use villein_rpc::voters::{ChangeVoters, MarginFor};
+
+/// Times that a host asks for the list even if it has no use for a store.
+const STORE_SEARCHES_MIN: u32 = 4;
 
 /// Pause between two requests of a host that looks for its voter list.
 const SEARCH_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(1));

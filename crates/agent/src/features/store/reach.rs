@@ -2,8 +2,16 @@
 
 use villein_core::store::Link;
 use villein_core::store::kv::{Error, Outcome};
-use villein_core::time::Instant;
-use villein_model::limits::{STORE_FAILURE_MEMORY, STORE_UNHEARD, STORE_UNKNOWN};
+use villein_core::time::{Duration, Instant};
+
+/// Time for which a failed request shows that this host cannot use the store, unless a later one succeeds.
+const STORE_FAILURE_MEMORY: Duration = Duration::from_secs(15);
+
+/// Silence of all voters that is a problem. Each announces its list once a minute, and two of those may be lost.
+const STORE_UNHEARD: Duration = Duration::from_secs(190);
+
+/// Time within which a host that knows of a store gets its list of voters.
+const STORE_UNKNOWN: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]
 pub(super) struct Reach {

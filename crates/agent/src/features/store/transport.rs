@@ -7,6 +7,7 @@ use super::mailbox::{Letter, Mailbox};
 use crate::cx::Cx;
 use crate::cx::broadcast::Broadcast;
 use crate::cx::effect::ReplyTo;
+use crate::limits::{LEASE_WAYS, STORE_QUEUE};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
@@ -15,9 +16,12 @@ use villein_core::store::VoterList;
 use villein_core::store::kv::limits::DATAGRAM;
 use villein_core::store::kv::{Asks, PageId};
 use villein_core::text::Text;
-use villein_core::time::{Instant, earliest};
-use villein_model::limits::{LEASE_WAYS, STORE_PARTS_PACE, STORE_QUEUE};
+use villein_core::time::{Duration, Instant, earliest};
 use villein_model::presence::Presence;
+
+/// Datagrams with parts of answers that are sent together, and the pause before the next ones: about 120 Mbit/s. They fit into
+/// the usual send buffer of a socket.
+const STORE_PARTS_PACE: (usize, Duration) = (64, Duration::from_millis(5));
 
 /// First bytes of a datagram about the store.
 pub(crate) const STORE_MARK: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 2];

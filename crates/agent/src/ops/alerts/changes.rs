@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::limits::{ALERT_BATCH, ALERT_ENDS, ALERT_SETTLE};
 use villein_core::time::{Duration, Instant};
 use villein_model::alerts::{Alert, AlertId, Ledger, State};
-use villein_model::limits::{ALERT_BATCH, ALERT_ENDS, ALERT_SETTLE};
 
 /// The differences between the last assessment and the ledger.
 #[derive(Debug, Default)]

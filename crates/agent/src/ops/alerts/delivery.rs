@@ -15,10 +15,12 @@ use crate::cx::effect::Effect;
 use crate::cx::ids::ChildOwner;
 use villein_config::lint::command::program_name;
 use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::alerts::{Alert, AlertId, Ledger, News, State};
 use villein_model::io::{ChildId, ChildStatus};
-use villein_model::limits::ALERT_TIMEOUT;
+
+/// Time limit of a handler that has none of its own.
+const ALERT_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct Delivery {

@@ -9,11 +9,16 @@ use serde_json::{Value, json};
 use villein_core::time::Duration;
 use villein_model::alerts::{Alert, AlertId, EVENT, End, State};
 use villein_model::io::Spawn;
-use villein_model::limits::{ALERT_LATE, ALERTS_SHOWN};
 use villein_model::problem::Severity;
 use villein_model::tags::tag_variables;
 use villein_model::text::escape;
 use villein_model::text::time::{span, time};
+
+/// Delay from which a message says how long ago its alert was noticed.
+const ALERT_LATE: Duration = Duration::from_secs(30);
+
+/// Alerts in the text for people. A variable holds 128 KiB at most, and the JSON has them all.
+const ALERTS_SHOWN: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Length {

@@ -33,6 +33,7 @@ use crate::cx::part::{Input, Part};
 use crate::cx::request::{RequestId, Response};
 use crate::cx::state_file::{Outcome, StateFile};
 use crate::features::cluster::LifecycleState;
+use crate::limits::{ALERT_POLL, ALERT_RECOVERY, ALERT_SURVEY_PER_HOST};
 use crate::ops::status::StatusCollector;
 use crate::problems::connectivity::may_be_partitioned;
 use crate::records::history::ChangeKind;
@@ -44,11 +45,13 @@ use villein_core::command::Command;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::text::Text;
-use villein_core::time::{Instant, earliest};
+use villein_core::time::{Duration, Instant, earliest};
 use villein_model::alerts::{Exchange, Group, Ledger, News};
 use villein_model::contact::StaleReason;
 use villein_model::io::{ChildId, ChildStatus, FileContents, FileId};
-use villein_model::limits::{ALERT_POLL, ALERT_RECOVERY, ALERT_SPREAD_MAX, ALERT_SURVEY_PER_HOST};
+
+/// Longest wait of a host with new handlers for the news that other hosts have them too.
+const ALERT_SPREAD_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(crate) struct Alerts {

@@ -6,11 +6,12 @@ use super::delivery::all_handlers;
 use super::matching::Matching;
 use super::overflow::Overflow;
 use crate::cx::Cx;
+use crate::limits::ALERT_FLAPPING;
 use crate::problems::causes::assessment::{Assessment, Finding};
 use villein_core::text::Text;
 use villein_model::alerts::{Alert, AlertId, Details, End, Ledger, MOVE, State};
 use villein_model::leaders::{Move, Table};
-use villein_model::limits::{ALERT_EFFECTS, ALERT_FLAPPING, ALERT_MOVE_AGE, ALERTS_WITH_MOVES};
+use villein_model::limits::{ALERT_EFFECTS, ALERT_MOVE_AGE, ALERTS_WITH_MOVES};
 use villein_model::problem::{Problem, Severity};
 use villein_model::remedy;
 

@@ -10,8 +10,13 @@ use super::news;
 use crate::cx::Cx;
 use crate::problems::causes::assessment::Finding;
 use villein_model::alerts::{Alert, AlertId, End, Ledger, Shared};
-use villein_model::limits::{ALERT_SHARED_KEYS, ALERTS_CRITICAL, ALERTS_OF_RARE_CODE, ALERTS_SEPARATE};
+use villein_model::limits::ALERT_SHARED_KEYS;
 use villein_model::problem::{Code, Severity};
+
+/// Live alerts from which new problems share an alert. A critical problem whose code has few alerts may use a reserve.
+const ALERTS_SEPARATE: usize = 400;
+const ALERTS_CRITICAL: usize = 460;
+const ALERTS_OF_RARE_CODE: usize = 20;
 
 pub(super) struct Overflow<'a> {
     /// The alerts that cannot be dropped: in all, and for each code.

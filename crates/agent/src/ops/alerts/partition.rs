@@ -13,6 +13,7 @@ use super::matching::Matching;
 use super::news;
 use super::survey::Survey;
 use crate::cx::Cx;
+use crate::limits::ALERT_SETTLE;
 use crate::ops::status::StatusCollector;
 use crate::problems::causes::assessment::Assessment;
 use crate::problems::connectivity::may_be_partitioned;
@@ -20,12 +21,14 @@ use crate::records::history::{ChangeKind, History};
 use crate::view::View;
 use villein_core::member::Status;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::alerts::{Alert, AlertId, Ledger, State};
-use villein_model::limits::{ALERT_RECONNECT, ALERT_SETTLE};
 use villein_model::problem::row::{Scope, Subject};
 use villein_model::problem::{Code, Problem, Severity, listed};
 use villein_model::remedy::{self, Remedy};
+
+/// Time in which a host finds its cluster once its network works again: the default `reconnect_interval`, and a margin.
+const ALERT_RECONNECT: Duration = Duration::from_secs(40);
 
 /// A host that reaches neither its cluster nor a receiver is probably the partitioned one. It reports only that, and holds
 /// back its conclusions about the others.

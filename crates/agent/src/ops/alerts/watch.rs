@@ -10,6 +10,7 @@ use super::news;
 use super::partition::{Hold, awaits_review};
 use super::survey::Survey;
 use crate::cx::Cx;
+use crate::limits::{ALERT_POLL, ALERT_SURVEY_MIN, ALERT_SURVEY_PER_HOST};
 use crate::ops::status::StatusCollector;
 use crate::problems::causes::assessment::Assessment;
 use crate::problems::connectivity::may_be_partitioned;
@@ -19,8 +20,10 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant, earliest};
 use villein_model::alerts::{Alert, AlertId, Ledger, News, State};
 use villein_model::leaders::Table;
-use villein_model::limits::{ALERT_PARTITION_ONSET, ALERT_POLL, ALERT_SURVEY_MIN, ALERT_SURVEY_PER_HOST};
 use villein_model::problem::row::Scope;
+
+/// Longest time between the first failure that a partitioned host sees, and the one that leaves it in the minority.
+const ALERT_PARTITION_ONSET: Duration = Duration::from_mins(1);
 
 /// Pause after a failed delivery.
 const DELIVERY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(5));

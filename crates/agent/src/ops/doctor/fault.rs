@@ -2,12 +2,16 @@
 //!
 //! Invariant: a fault has the same wording whether it affects one peer or many.
 
+use crate::limits::EXAM_PACKETS;
 use std::mem::discriminant;
 use std::net::SocketAddr;
-use villein_model::limits::{EXAM_LOST, EXAM_PACKETS};
 use villein_model::peer::Got;
 use villein_model::problem::Code;
 use villein_model::remedy::{self, Remedy};
+
+/// Fewest lost packets that are reported. If one packet in a hundred gets lost, which does no harm, so many of a test do so once in a
+/// hundred tests.
+const EXAM_LOST: u8 = 3;
 
 /// Something that is wrong between this host and another one.
 #[derive(Clone, Debug, PartialEq, Eq)]

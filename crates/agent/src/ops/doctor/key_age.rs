@@ -9,10 +9,18 @@ use crate::cx::state_file::{Outcome, StateFile};
 use sha2::{Digest, Sha256};
 use villein_core::time::{Duration, FIRST_DATE, Instant};
 use villein_model::io::{FileContents, FileId};
-use villein_model::limits::{KEY_AGE_PAUSE, KEY_MESSAGES, KEY_MESSAGES_PER_SECOND};
 use villein_model::problem::{Code, Severity};
 use villein_model::remedy;
 use villein_model::text::time::span;
+
+/// Messages that AES-GCM with random nonces may encrypt under one key (NIST SP 800-38D, 8.3).
+const KEY_MESSAGES: u64 = 1 << 32;
+
+/// Messages a second that an idle host sends, and that the voters add for the store and for leases.
+const KEY_MESSAGES_PER_SECOND: [u64; 2] = [3, 100];
+
+/// Pause between two looks at whether the primary key has changed. A key lasts for days.
+const KEY_AGE_PAUSE: Duration = Duration::from_mins(10);
 
 const FORMAT: &str = "villein key-age 1";
 

@@ -31,13 +31,21 @@ use villein_core::member::{CallNews, Member, Status};
 use villein_core::note::Note;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_model::limits::{EXAM_MEMBERS, EXAM_MEMORY, EXAMS};
+use villein_core::time::{Duration, Instant};
 use villein_model::peer::{Examine, Got, PeerMessage};
 use villein_model::presence::Presence;
 use villein_model::problem::{Acceptance, Causes, Code, Placed, folded, kind};
 use villein_model::remedy;
 use villein_rpc::Reply as RpcReply;
+
+/// Tests of the network that run at once, own ones and those of others.
+const EXAMS: usize = 256;
+
+/// Members that one 'doctor' tests. A fault of the network is seen with a few of them.
+const EXAM_MEMBERS: usize = 64;
+
+/// Time for which packets of a test are remembered whose question has not come.
+const EXAM_MEMORY: Duration = Duration::from_secs(10);
 
 /// Tests that this agent does, for its own clients and for other agents.
 #[derive(Debug)]

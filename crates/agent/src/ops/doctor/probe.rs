@@ -5,6 +5,7 @@
 
 use crate::cx::Cx;
 use crate::cx::effect::{DoctorCall, ReplyTo};
+use crate::limits::EXAM_PACKETS;
 use crate::problems::host;
 use crate::view::View;
 use std::fmt;
@@ -15,10 +16,24 @@ use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, MemberHead, Status};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_model::limits::{EXAM_ANSWER, EXAM_DETOUR, EXAM_LARGE, EXAM_PACE, EXAM_PACKETS, EXAM_TIME};
+use villein_core::time::{Duration, Instant};
 use villein_model::peer::{Examine, Examined, Got, PeerMessage};
 use villein_model::problem::Problem;
+
+/// See `EXAM_PACKETS`.
+const EXAM_PACE: Duration = Duration::from_millis(20);
+
+/// Small packets for each large one. Eight large ones do not get lost by chance.
+const EXAM_LARGE: u32 = 5;
+
+/// Time after which the agent that was asked says what has arrived.
+const EXAM_ANSWER: Duration = Duration::from_secs(1);
+
+/// Time without an answer after which other members pass the question on.
+const EXAM_DETOUR: Duration = Duration::from_millis(1500);
+
+/// Time after which a test is over, whatever is known.
+const EXAM_TIME: Duration = Duration::from_secs(5);
 
 /// Bytes around the body of a packet, with encryption and a label of ordinary length.
 const AROUND: usize = 100;

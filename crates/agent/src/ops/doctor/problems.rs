@@ -6,6 +6,7 @@
 use super::fault::{Ends, Fault, Kind, Way};
 use super::probe::Test;
 use crate::cx::Cx;
+use crate::limits::CLOCK_DIFFERENCE;
 use crate::problems::cluster::absence;
 use crate::problems::keyless::RUNS_WITHOUT_KEY;
 use crate::view::View;
@@ -14,7 +15,7 @@ use villein_core::exchange_error::ExchangeError;
 use villein_core::member::{Absence, Member, PeerKind};
 use villein_core::text::Text;
 use villein_model::contact::ConnectFailure;
-use villein_model::limits::{CLOCK_DIFFERENCE, PROBLEM_NAMES};
+use villein_model::limits::PROBLEM_NAMES;
 use villein_model::peer::{Examined, Got};
 use villein_model::presence::Presence;
 use villein_model::problem::{Acceptance, Code, Problem, Severity, kind, listed};

@@ -7,10 +7,13 @@ use crate::cx::Cx;
 use villein_config::decoder::place_of;
 use villein_core::gotext::quote;
 use villein_core::note::Level;
-use villein_core::time::Instant;
-use villein_model::limits::VOTER_UNKNOWN;
+use villein_core::time::{Duration, Instant};
 use villein_model::problem::Code;
 use villein_model::text::escape;
+
+/// Time after the start from which a voter should be a known member, and the pause between two log lines about one
+/// that is not.
+const VOTER_UNKNOWN: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3600));
 
 #[derive(Debug, Default)]
 pub(crate) struct Settings {

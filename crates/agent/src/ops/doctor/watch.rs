@@ -14,9 +14,22 @@ use villein_core::io::StreamId;
 use villein_core::member::{Member, Status};
 use villein_core::note::{Level, Note};
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_model::limits::{WATCH_CONNECTION, WATCH_PAUSE, WATCH_REMINDER, WATCH_TESTS};
+use villein_core::time::{Duration, Instant};
 use villein_model::text::escape;
+
+/// Time after which a connection that is not made is a sign of a fault. The system has sent the first packet three times by
+/// then.
+const WATCH_CONNECTION: Duration = Duration::from_secs(3);
+
+/// Time for which a member is not tested again without being asked. So a network that loses packets all the time causes few
+/// tests.
+const WATCH_PAUSE: Duration = Duration::from_mins(5);
+
+/// Members that are tested in this time.
+const WATCH_TESTS: usize = 16;
+
+/// Time after which a persisting problem is logged again.
+const WATCH_REMINDER: Duration = Duration::from_secs(24 * 3600);
 
 /// Signs of faults, and what became of them.
 #[derive(Debug, Default)]

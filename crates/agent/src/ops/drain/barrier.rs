@@ -13,6 +13,7 @@ use crate::cx::effect::ReplyTo;
 use crate::cx::request::{RequestId, Response};
 use crate::cx::state_file::StateFile;
 use crate::features::{Features, health, store};
+use crate::limits::{DRAIN_READERS, DRAIN_RETRY};
 use villein_core::command::{Command, Reply};
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
@@ -22,12 +23,17 @@ use villein_core::time::{Duration, Instant};
 use villein_model::contact::StaleReason;
 use villein_model::drain::{FINAL_PAUSE, INSTANCE_MARK};
 use villein_model::io::Conn;
-use villein_model::limits::{DRAIN_LAG, DRAIN_NAMED, DRAIN_READERS, DRAIN_RETRY};
 use villein_model::peer::{PeerMessage, trailer};
 use villein_model::text::escape;
 use villein_rpc::Reply as Body;
 use villein_rpc::drain::{AwaitDrain, NEEDS_VOTE, unasked};
 use villein_rpc::response::Finding;
+
+/// Time for what follows unseen when all members have: nginx, whose reload returns early, and resolvers.
+const DRAIN_LAG: Duration = Duration::from_secs(1);
+
+/// Reasons for a pending drain that are reported to a client.
+const DRAIN_NAMED: usize = 20;
 
 const HANDOVER: &str = "the quorum needs its vote until another host has taken it; see 'villein voters'";
 

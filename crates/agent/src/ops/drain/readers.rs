@@ -5,9 +5,14 @@ use crate::records::discovery::Discovery;
 use crate::records::discovery::index::Topic;
 
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_model::limits::{READER_LAG, READER_POLL};
+use villein_core::time::{Duration, Instant};
 use villein_model::problem::listed;
+
+/// Time that a poller gets to apply a change, beside `DRAIN_LAG`. Traefik applies at most one in 2 s.
+const READER_LAG: Duration = Duration::from_millis(2500);
+
+/// Time between two looks at the readers that a drain waits for, some of which may have gone.
+const READER_POLL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct ReaderWait {

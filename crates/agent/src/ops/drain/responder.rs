@@ -3,11 +3,11 @@
 use super::{Announcement, Blocker, Consumers};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
+use crate::limits::DRAIN_READERS;
 use villein_core::command::Command;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::time::Instant;
-use villein_model::limits::DRAIN_READERS;
 use villein_model::peer::{PeerMessage, trailer};
 
 /// Questions of other hosts. Their number is that of the calls that a node takes.

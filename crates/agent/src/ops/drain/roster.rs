@@ -5,15 +5,25 @@
 
 use super::Blocker;
 use crate::cx::Cx;
+use crate::limits::DRAIN_RETRY;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_core::command::Reply;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, MemberHead, Status};
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_model::limits::{DRAIN_CALLS, DRAIN_RETRY, DRAIN_TURNS, DRAIN_UNCONFIRMED};
+use villein_core::time::{Duration, Instant};
 use villein_model::peer::{PeerMessage, trailer};
+
+/// Members that are asked at the same time whether they have followed a drain. The calls of commands need room too.
+const DRAIN_CALLS: usize = 64;
+
+/// Time after which a member's first call, and each later one, makes way for a member that waits for its own.
+const DRAIN_TURNS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(10)];
+
+/// Time that members have to follow a drain who cannot say when they have: agents of Serf and of older releases. Gossip
+/// takes some milliseconds, and their files follow after a second.
+const DRAIN_UNCONFIRMED: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct Roster {

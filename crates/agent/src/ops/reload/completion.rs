@@ -7,8 +7,10 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::features::files::{Evidence, FileState, HoldReason};
 use crate::view::View;
-use villein_core::time::Instant;
-use villein_model::limits::RELOAD_WAIT;
+use villein_core::time::{Duration, Instant};
+
+/// Time that a reload waits for its files. It covers a `LOAD_WAIT` or a `FILE_COMMAND` for each of `check`, `reload` and its undoing.
+const RELOAD_WAIT: Duration = Duration::from_mins(6);
 
 #[derive(Debug)]
 pub(super) struct Completion {

@@ -7,9 +7,11 @@ use super::renames::follows_rename;
 use crate::features::files::{Fate, FileEffect, HoldReason, Proposal, would_expose};
 use villein_config::Dynamic;
 use villein_config::entry::file::FileRule;
-use villein_model::limits::PREVIEW_BYTES;
 use villein_model::text::escape;
 use villein_rpc::reload::{FileChange, state};
+
+/// Bytes of old and new contents in its reply, for all files together. A client accepts more, but nobody reads such a diff.
+const PREVIEW_BYTES: usize = 8 << 20;
 
 /// `effects` has one element for each entry of the new settings.
 pub(super) fn evaluate(

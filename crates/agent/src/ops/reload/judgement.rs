@@ -8,11 +8,31 @@
 
 use villein_config::entry::check::CheckRule;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{
-    BASELINE_RUNS, BASELINE_TIME, VERIFY_BURSTS, VERIFY_EXTENSION, VERIFY_FAILURES, VERIFY_RECOVERY,
-    VERIFY_TOLERANCE, VERIFY_WINDOW,
-};
 use villein_model::monitor::History;
+
+/// Time for which a reload watches the checks afterwards. By default, HAProxy tests each backend within 2 s, and gives up after 2 s more.
+const VERIFY_WINDOW: Duration = Duration::from_secs(5);
+
+/// A change is bad if a check fails so often in a row, and for so long. A reload of a program on a busy machine takes less.
+const VERIFY_FAILURES: (u32, Duration) = (3, Duration::from_secs(4));
+
+/// Runs of a check before a change. In round robin, they reach each of as many backends.
+const BASELINE_RUNS: u32 = 8;
+
+/// Time after which no further run of a check begins before a change, because the change waits for them.
+const BASELINE_TIME: Duration = Duration::from_secs(1);
+
+/// Separate series of failures after which a check counts as intermittent. A restart or a busy moment causes fewer.
+const VERIFY_BURSTS: u32 = 4;
+
+/// Successes in a row that end the watch of a check that has failed after a change.
+const VERIFY_RECOVERY: u32 = 6;
+
+/// Time beyond its tolerance for which a check is watched while it neither recovers nor clearly fails.
+const VERIFY_EXTENSION: Duration = Duration::from_secs(15);
+
+/// The most to which a check's own `failures` and `every` extend the time of [`VERIFY_FAILURES`].
+const VERIFY_TOLERANCE: Duration = Duration::from_mins(1);
 
 const THROTTLED: &str = "the site limits its requests, and has answered with status 429";
 
@@ -216,7 +236,7 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use villein_model::limits::VERIFY_PAUSE;
+    use crate::ops::reload::probes::VERIFY_PAUSE;
 
     /// The results of a script: `.` passes, `x` fails, `t` times out, and `4` is throttled. What follows `|` repeats for ever.
     fn runs(script: &str) -> impl Iterator<Item = (Outcome, Duration)> {

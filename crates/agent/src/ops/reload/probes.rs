@@ -8,6 +8,7 @@ use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use crate::features::duties::{LeaseState, check_environment};
 use crate::features::health::Trial;
+use crate::limits::PREVIEW_CHECKS;
 use crate::view::View;
 use std::net::IpAddr;
 use villein_config::Dynamic;
@@ -16,9 +17,11 @@ use villein_config::entry::duty::DutyRule;
 use villein_config::entry::http_check;
 use villein_config::entry::site_check::SiteCheck;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus};
-use villein_model::limits::{PREVIEW_CHECKS, VERIFY_PAUSE};
+
+/// The pause between two runs of a check after a reload.
+pub(super) const VERIFY_PAUSE: Duration = Duration::from_millis(500);
 
 const REDEFINED: &str = "this reload adds or changes its entry";
 

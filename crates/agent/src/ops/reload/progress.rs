@@ -6,10 +6,12 @@ use crate::cx::Cx;
 use crate::cx::request::{RequestId, Response};
 use crate::features::files::Wait;
 use crate::view::View;
-use villein_core::time::Instant;
-use villein_model::limits::RELOAD_PROGRESS;
+use villein_core::time::{Duration, Instant};
 use villein_rpc::Reply;
 use villein_rpc::reload::{Progress, Reload};
+
+/// Time between two reports of what a reload waits for. They also show its client that the agent still works.
+const RELOAD_PROGRESS: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Reporter {

@@ -23,12 +23,15 @@ use villein_config::entry::file::Source;
 use villein_config::lists::{FileSet, Verdict};
 use villein_config::reload::{Plan, Reloader};
 use villein_core::note::Level;
-use villein_core::time::{Instant, earliest};
+use villein_core::time::{Duration, Instant, earliest};
 use villein_model::io::preflight::{Preflight, PreflightRequest};
 use villein_model::io::{ConfigFile, FileId, FileOp};
-use villein_model::limits::SIGNAL_GRACE;
 use villein_model::render::template::Template;
 use villein_model::text::escape;
+
+/// Time for which the settings of SIGHUP wait for the verdict on `files` and `duties`, so that they usually take effect together.
+/// They may revoke a token, so it is short.
+const SIGNAL_GRACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Signals {

@@ -7,6 +7,7 @@ use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use crate::features::duties::check_environment;
 use crate::features::health::{Trial, Verdicts};
+use crate::limits::PREVIEW_CHECKS;
 use crate::problems::site_failure;
 use crate::view::View;
 use villein_config::Dynamic;
@@ -14,11 +15,16 @@ use villein_config::entry::check::{CheckRule, Method, ProbeOptions};
 use villein_config::entry::duty::DutyRule;
 use villein_config::entry::service::{ServiceRule, Source};
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus, ProbeError};
-use villein_model::limits::{PREVIEW_CHECK_GAP, PREVIEW_CHECK_GAPS, PREVIEW_CHECKS};
 use villein_model::service::State;
 use villein_rpc::reload::CheckRun;
+
+/// Time after which a preview starts its next check although an earlier one still runs. Several may ask one server.
+const PREVIEW_CHECK_GAP: Duration = Duration::from_secs(1);
+
+/// The sum of those times. With many checks, each is shorter.
+const PREVIEW_CHECK_GAPS: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct Trials {

@@ -22,16 +22,21 @@ use villein_core::exchange_error::ExchangeError;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member};
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::exposure::{Exposure, Kind, bounded};
 use villein_model::io::secret_files::{InspectedFiles, SecretFiles};
-use villein_model::limits::{AUDIT_DISK_TIME, AUDITS};
 use villein_model::peer::PeerMessage;
 use villein_model::presence::Presence;
 use villein_model::remedy::argument;
 use villein_model::text::escape;
 use villein_rpc::Reply;
 use villein_rpc::response::Finding;
+
+/// Time for the disk to report the permissions of files. The other findings must still arrive within the caller's fan-out.
+const AUDIT_DISK_TIME: Duration = Duration::from_secs(1);
+
+/// Audits of this host that wait for its disk. Further audits report the files as not examined.
+const AUDITS: usize = 8;
 
 const UPGRADE: &str = "upgrade its agent to this release of Villein";
 

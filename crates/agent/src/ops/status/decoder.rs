@@ -10,9 +10,11 @@ use crate::problems::reports::gathered::Gathered;
 use crate::problems::reports::own;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
-use villein_model::limits::REPORTS_AT_ONCE;
 use villein_model::outages::OutageDigest;
 use villein_model::peer::trailer;
+
+/// Reports of other agents that `status` decodes in one input.
+const REPORTS_AT_ONCE: usize = 64;
 
 /// Decodes the answers in slices, so that those of a large cluster delay no other input.
 #[derive(Debug)]

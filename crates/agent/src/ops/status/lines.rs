@@ -7,11 +7,16 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use villein_core::member::Member;
 use villein_core::text::Text;
-use villein_model::limits::{FAILED_APART, FAILED_TOGETHER};
 use villein_model::problem::{Age, Causes, Code, Placed, Problem, Severity, counted, kind, listed};
 use villein_model::remedy;
 use villein_model::tags::is_reserved;
 use villein_rpc::response::StatusFault;
+
+/// Fewest failed hosts whose common tag is named.
+const FAILED_TOGETHER: usize = 3;
+
+/// Most failed hosts that get a line each.
+const FAILED_APART: usize = 8;
 
 /// A problem that several hosts may share, with the record that clients get.
 pub(super) struct Line {

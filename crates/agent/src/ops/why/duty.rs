@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::service::OF_WHOLE_HOST;
 use crate::cx::Cx;
+use crate::limits::WHY_DAY;
 use villein_core::text::Text;
 use villein_model::leaders::{Move, Table, Term};
-use villein_model::limits::WHY_DAY;
 use villein_model::problem::Code;
 use villein_model::problem::row::Subject;
 use villein_model::remedy;

@@ -16,6 +16,7 @@ use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::cx::part::{Input, Part};
 use crate::cx::request::{RequestId, Response};
+use crate::limits::WHY_DAY;
 use crate::problems::cluster::absence;
 use crate::records::journal::{Outlier, Trace};
 use crate::view::View;
@@ -26,7 +27,6 @@ use villein_core::member::{CallNews, Member, Status};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{WHY_ASKED, WHY_DAY, WHY_SAME};
 use villein_model::moment::Moment;
 use villein_model::peer::{Observation, PeerMessage, Recalled};
 use villein_model::problem::listed;
@@ -34,6 +34,12 @@ use villein_model::remedy;
 use villein_model::text::time::span;
 use villein_rpc::Reply as Body;
 use villein_rpc::response::{Account, Finding, Trace as TraceRecord};
+
+/// Other agents that `why` asks. They include those that suspected the member, which are few.
+const WHY_ASKED: usize = 8;
+
+/// Time within which agents hear of one and the same thing.
+const WHY_SAME: Duration = Duration::from_secs(10);
 
 /// `Status` of an account that is about a duty. Its `Failures` are unplanned moves.
 pub const DUTY_STATUS: &str = "duty";

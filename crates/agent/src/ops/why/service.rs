@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
+use crate::limits::HISTORY_SHOWN;
 use crate::records::history::{Change, ChangeKind, History};
 use villein_core::text::Text;
 use villein_model::io::Clock;
-use villein_model::limits::HISTORY_SHOWN;
 use villein_model::problem::Code;
 use villein_model::problem::row::Subject;
 use villein_model::service::{Health, Instance, ServiceName, Services, endpoint};

@@ -5,6 +5,7 @@
 
 use super::maintenance::{Maintenance, PlannedWork};
 use crate::cx::Cx;
+use crate::limits::SERVICE_MISSED;
 use crate::problems::cluster::services::Services;
 use crate::problems::reports::gathered::Gathered;
 use crate::records::departures::Departures;
@@ -12,7 +13,6 @@ use crate::records::history::{ChangeKind, History};
 use crate::view::View;
 use std::fmt;
 use villein_core::text::Text;
-use villein_model::limits::SERVICE_MISSED;
 use villein_model::problem::row::Maintenance as Rule;
 use villein_model::problem::{Dependency, Problem};
 use villein_model::service::{Health, Instance, ServiceName, endpoint};

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::cx::Cx;
+use crate::limits::ALERT_RECOVERY;
 use crate::problems::reports::gathered::Gathered;
 use crate::records::history::{ChangeKind, History};
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_model::limits::ALERT_RECOVERY;
 use villein_model::out_of_service::{self, OutOfService};
 use villein_model::presence::Presence;
 

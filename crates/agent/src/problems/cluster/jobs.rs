@@ -12,13 +12,20 @@ use crate::view::View;
 use villein_core::member::MemberHead;
 use villein_core::text::Text;
 use villein_core::time::Duration;
-use villein_model::limits::{JOB_CHECK_EVERY, JOB_DISAGREEMENT, REPORT_PROBLEMS};
+use villein_model::limits::REPORT_PROBLEMS;
 use villein_model::problem::{Age, Code, Placed, Problem};
 use villein_model::remedy;
 use villein_model::report_details::JobCheck;
 use villein_model::service::{Health, Instance, ServiceName};
 use villein_model::text::escape;
 use villein_rpc::response::Holder;
+
+/// Intervals of its check for which an instance of a job may fail while another passes. Hosts that test the same fact at
+/// different moments disagree for less than one.
+const JOB_DISAGREEMENT: u32 = 3;
+
+/// The interval of a job's check if all its hosts run releases that do not report it. The manual's example has this one.
+const JOB_CHECK_EVERY: Duration = Duration::from_mins(1);
 
 /// What the hosts of one job have in common.
 struct Job {

@@ -6,10 +6,12 @@ use crate::cx::fanout::NoAnswer;
 use crate::view::View;
 use villein_core::member::{MemberHead, Status};
 use villein_core::time::Duration;
-use villein_model::limits::FLAPPING;
 use villein_model::problem::{Age, Code, Problem};
 use villein_model::remedy;
 use villein_model::text::time::span;
+
+/// A member flaps if it has failed so often within this time.
+const FLAPPING: (usize, Duration) = (3, Duration::from_hours(1));
 
 /// The problem that this agent sees with a member: it has failed, or is flapping.
 pub(crate) fn of_member(member: MemberHead<'_>, view: View<'_>, cx: &Cx<'_>) -> Option<Problem> {

@@ -9,11 +9,15 @@ use crate::view::View;
 use villein_config::entry::check::CheckTarget;
 use villein_core::time::Duration;
 use villein_model::io::tls::Validity;
-use villein_model::limits::{CERTIFICATE_NOTICE, CERTIFICATE_NOTICE_DIVISOR};
 use villein_model::problem::{Age, Code, Problem, Severity};
 use villein_model::remedy;
 use villein_model::text::escape;
 use villein_model::text::time::{span, utc};
+
+/// A certificate gets a warning when this time or this part of its life is left, whichever is shorter. Automatic renewals come
+/// earlier, typically with a third of the life left.
+const CERTIFICATE_NOTICE: Duration = Duration::from_hours(14 * 24);
+const CERTIFICATE_NOTICE_DIVISOR: i64 = 10;
 
 /// What has seen a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

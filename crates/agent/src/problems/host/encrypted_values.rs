@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::cx::Cx;
 use crate::cx::announced_prefixes::{AnnouncedPrefixes, MissingPrefix};
+use crate::limits::UNVERIFIED_KEYS;
 use crate::view::View;
 use villein_core::text::Text;
 use villein_model::encryption::Fault;
-use villein_model::limits::UNVERIFIED_KEYS;
 use villein_model::problem::{Age, Code, Problem};
 use villein_model::remedy::{self, argument};
 use villein_model::text::escape;

@@ -7,17 +7,27 @@ use crate::features::duties::LeaseState;
 use crate::features::files::{
     Abstention, Doubt, Evidence, FileReport, FileState, HoldReason, ProgramReport, ReloadFault, Wait,
 };
+use crate::limits::STEP_OVERDUE;
 use crate::view::View;
 use villein_config::entry::file::{FileRule, Source};
 use villein_core::store::{Link, kv};
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::contact::StaleReason;
 use villein_model::kv::describe;
-use villein_model::limits::{EDIT_REMEMBERED, PROGRAM_GONE, STEP_OVERDUE, VALUE_OUTAGE};
 use villein_model::problem::{Age, Code, Dependency, Problem, Severity, listed};
 use villein_model::remedy::{self, argument};
 use villein_model::text::escape;
+
+/// Time for which it may be gone before that is a problem. It covers a restart and an upgrade.
+const PROGRAM_GONE: Duration = Duration::from_secs(15);
+
+/// Time for which an overwritten edit of a generated file stays a warning, unless the agent is reloaded. The next update may come
+/// within a second of the edit.
+const EDIT_REMEMBERED: Duration = Duration::from_hours(1);
+
+/// Time for which a file may be unable to read its keys before that is a problem. It covers several elections.
+const VALUE_OUTAGE: Duration = Duration::from_secs(15);
 
 /// At most one for each file.
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Problem> {

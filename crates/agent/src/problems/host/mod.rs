@@ -16,6 +16,7 @@ use crate::cx::Cx;
 use crate::cx::faults::{FailedFile, Fault};
 use crate::cx::state_file::Failure;
 use crate::features::duties::{Blocked, Cause, stateless_voter_warning};
+use crate::limits::{HANDLER_STILL_RUNNING, STEP_OVERDUE};
 use crate::monitor::local_state::{OLD_KEY, has_old_key};
 use crate::problems::{connectivity, duties, instances, keyless, sites, store, voters};
 use crate::view::View;
@@ -24,11 +25,14 @@ use std::net::IpAddr;
 use villein_core::member::{MemberHead, PeerKind};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{DRAIN_FORGOTTEN, HANDLER_STILL_RUNNING, PROBLEM_NAMES, STEP_OVERDUE};
+use villein_model::limits::PROBLEM_NAMES;
 use villein_model::presence::Presence;
 use villein_model::problem::{Age, Code, Problem, Severity, listed};
 use villein_model::remedy::{self, argument};
 use villein_model::text::escape;
+
+/// Age from which a drain without an expiry gets a note.
+const DRAIN_FORGOTTEN: Duration = Duration::from_hours(7 * 24);
 
 /// All problems of this host.
 pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {

@@ -1,8 +1,8 @@
 //! The problems of TLS listeners whose files cannot be read or used.
 
+use crate::limits::STEP_OVERDUE;
 use crate::monitor::tls::{Listener, TlsListeners};
 use villein_core::time::Instant;
-use villein_model::limits::STEP_OVERDUE;
 use villein_model::problem::{Code, Problem};
 use villein_model::remedy;
 

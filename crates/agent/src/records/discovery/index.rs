@@ -10,11 +10,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
-use villein_core::time::Instant;
-use villein_model::limits::{INDEX_EMPTY_SERVICES, INDEX_PAUSE_PER_MEMBER};
+use villein_core::time::{Duration, Instant};
 use villein_model::service::changes::Change;
 use villein_model::service::check_state::CheckState;
 use villein_model::service::{Instance, Provider};
+
+/// Services without instances whose index is remembered. Beyond that, the watchers of all of them wake once.
+const INDEX_EMPTY_SERVICES: usize = 4096;
+
+/// Pause for each member between two comparisons of the member list, so that a mass failure does not stall the agent.
+const INDEX_PAUSE_PER_MEMBER: Duration = Duration::from_micros(20);
 
 /// Indexes per second, and the last second that counts. They stay below 10^14, because Lua prints only 14 digits.
 const PER_SECOND: u64 = 10_000;

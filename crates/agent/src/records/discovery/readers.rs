@@ -6,12 +6,24 @@
 use super::index::{Index, Topic};
 use crate::cx::Cx;
 use crate::cx::faults::ReaderKind;
+use crate::limits::DRAIN_READERS;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{DRAIN_READERS, READER_RECENT, READER_RETURN, READER_SLACK, READERS};
+
+/// Pairs of a client and a service that a drain can wait for.
+const READERS: usize = 1 << 14;
+
+/// Time after its last request for which a client that keeps its connection counts as a reader.
+const READER_RECENT: Duration = Duration::from_mins(2);
+
+/// Time after a start in which the readers of the previous agent are expected back.
+const READER_RETURN: Duration = Duration::from_secs(30);
+
+/// Time in which a client that has closed its connection may come back late.
+const READER_SLACK: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(crate) struct Readers {

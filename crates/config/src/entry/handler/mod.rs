@@ -18,8 +18,14 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_model::alerts;
 use villein_model::contact::Contact;
-use villein_model::limits::{HANDLER_CONCURRENCY_MAX, HANDLER_QUEUE_MAX};
 use villein_model::service::changes::EVENT;
+
+/// Largest queue that a handler may ask for: some hours of one event per second, and some MiB if the events are small.
+const HANDLER_QUEUE_MAX: usize = 1 << 14;
+
+/// Most scripts of one handler that may run at once. Several such handlers still fit into the number of processes that
+/// the host runs at once.
+const HANDLER_CONCURRENCY_MAX: usize = 64;
 
 /// Set of events.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,8 +4,17 @@
 //! template that works for no member is itself at fault.
 
 use super::{Scope, Seen, VARIABLES, values};
-use crate::limits::{TEMPLATE_SEARCH_STEPS, TEMPLATE_STEPS, TEMPLATE_STEPS_ALONE, TEMPLATE_TRIALS};
+use crate::limits::TEMPLATE_STEPS;
 use villein_template::{Cause, Fault, Filled, Template, Values};
+
+/// Steps of a template for one member alone, at least, while the members are sought at which it fails.
+const TEMPLATE_STEPS_ALONE: u64 = 10_000;
+
+/// Steps of the attempts with several members in that search, together.
+const TEMPLATE_SEARCH_STEPS: u64 = 4 * TEMPLATE_STEPS;
+
+/// Further attempts in that search, and the members in all of them together: about a second of work.
+const TEMPLATE_TRIALS: (usize, usize) = (64, 100_000);
 
 /// Output of a template, and the places of the members that it lacks, each with its fault.
 pub(super) type Outcome = (Filled, Vec<(usize, Fault)>);

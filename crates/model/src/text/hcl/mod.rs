@@ -6,10 +6,15 @@
 mod tokens;
 
 use self::tokens::{Token, Tokens};
-use crate::limits::{HCL_BYTES, HCL_DEPTH};
 use serde_json::map::Entry;
 use serde_json::{Map, Value};
 use std::fmt;
+
+/// Bytes of one HCL file. Its values can take a hundred times as much memory, and real files have a few KiB.
+const HCL_BYTES: usize = 1 << 20;
+
+/// Levels of blocks, labels and lists in HCL, each of which takes room on the stack. Consul's settings need about ten.
+const HCL_DEPTH: usize = 64;
 
 /// Parses a file to an object. Repeated blocks become a list of objects, and a list of one object becomes that object.
 pub fn parse(bytes: &[u8]) -> Result<Value, Error> {

@@ -8,8 +8,10 @@ mod error;
 
 pub use self::error::Fault;
 use self::error::{Expected, Place, Why};
-use crate::limits::JSON_DEPTH;
 use crate::text::encoding;
+
+/// Nesting of lists and maps in a file. The configuration needs two levels; each level costs some stack.
+const JSON_DEPTH: usize = 64;
 
 /// JSON value.
 #[derive(Clone, Debug, PartialEq)]

@@ -410,10 +410,10 @@ impl FilesWorld {
         match connection {
             Connection::Accepted(contents) => return Some(contents),
             Connection::Unanswered => {
-                self.fail_probe(id, probe.longest, ProbeErrorKind::TimedOut, "timed out")
+                self.fail_probe(id, probe.longest, ProbeErrorKind::TimedOut, "timed out");
             }
             Connection::Refused => {
-                self.fail_probe(id, CONNECTION_TIME, ProbeErrorKind::Refused, "connection refused")
+                self.fail_probe(id, CONNECTION_TIME, ProbeErrorKind::Refused, "connection refused");
             }
         }
         None

@@ -25,9 +25,9 @@ use super::truth::Removal;
 use crate::network::HostId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use villein_agent::limits::CHECK_AWAITED;
 use villein_core::member::{Status, Tags};
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::CHECK_AWAITED;
 use villein_model::out_of_service::{self, OutOfService};
 use villein_model::service::{self, State};
 

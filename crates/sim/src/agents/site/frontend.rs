@@ -206,7 +206,7 @@ impl SiteWorld<'_> {
             Answer::Served => self.post(id, delay, answered("HTTP/1.1 200 OK")),
             Answer::Unavailable => self.post(id, delay, answered("HTTP/1.1 503 Service Unavailable")),
             Answer::Expired => {
-                self.post(id, delay, failed(ProbeErrorKind::Tls, "the certificate has expired"))
+                self.post(id, delay, failed(ProbeErrorKind::Tls, "the certificate has expired"));
             }
             Answer::Refused => self.post(id, delay, failed(ProbeErrorKind::Refused, "connection refused")),
             Answer::Timeout => self.post(id, probe.longest, failed(ProbeErrorKind::TimedOut, "timed out")),

@@ -14,8 +14,14 @@ use super::json::{LIVENESS_ID, LIVENESS_NAME};
 use std::cmp::Ordering;
 use villein_core::expression::{self, Allowance, Extent};
 use villein_core::limits::{EXPRESSION_PROGRAM, EXPRESSIONS, EXPRESSIONS_PROGRAM};
-use villein_model::limits::{CONSUL_FILTER_BYTES, CONSUL_FILTER_WIDTH, FILTER_EXPRESSIONS_TEXT};
+use villein_model::limits::FILTER_EXPRESSIONS_TEXT;
 use villein_model::text::escape;
+
+/// Bytes of one filter expression. Percent-encoded, a longer one would hardly fit in the head of a request.
+const CONSUL_FILTER_BYTES: usize = 8 << 10;
+
+/// Alternatives, sets and repetitions in its regular expressions. One step matches them against all 64 KiB of a host's instances.
+const CONSUL_FILTER_WIDTH: usize = 128;
 
 /// A valid expression for the elements of one route. Two are equal if their texts are.
 #[derive(Clone, Debug)]

@@ -15,7 +15,11 @@
 //!
 //! Invariant: the time is linear in the length of the text, and the depth of the stack is bounded.
 
-use villein_model::limits::{CONSUL_FILTER_DEPTH, CONSUL_FILTER_TERMS};
+/// Comparisons in one filter expression. Each may run for every instance of the cluster.
+const CONSUL_FILTER_TERMS: usize = 128;
+
+/// Levels of parentheses and negations in a filter expression, each of which takes room on the stack.
+const CONSUL_FILTER_DEPTH: usize = 32;
 
 /// How the terms of an expression combine.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,11 +9,13 @@ use serde_json::json;
 use villein_core::coordinate::Coordinate;
 use villein_core::member::{Member, MemberHead};
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::filter::Filter;
-use villein_model::limits::HTTP_STATE_AGE;
 use villein_model::records::weight;
 use villein_model::text::{gojson, time};
+
+/// Time for which new streams share one list of members. Round trips hardly change meanwhile.
+const HTTP_STATE_AGE: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Members {

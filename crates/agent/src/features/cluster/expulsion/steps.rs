@@ -3,12 +3,12 @@
 //! Invariant: each step can be repeated, also after a crash between its two writes.
 
 use crate::cx::Cx;
+use crate::limits::EXPELLED_HOSTS;
 use villein_config::enrollment::Enrollment;
 use villein_core::crypto::{Key, Keyring};
 use villein_core::limits::KEYS;
 use villein_core::text::Text;
 use villein_model::expulsion::{Progress, Seal};
-use villein_model::limits::EXPELLED_HOSTS;
 use villein_model::problem::listed;
 use villein_model::text::escape;
 use villein_rpc::expel::Expel;

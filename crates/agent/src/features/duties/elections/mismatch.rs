@@ -9,10 +9,10 @@ use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::features::duties::offers::OfferTable;
 use crate::features::duties::{Duties, address, datagram};
+use crate::limits::QUORUM_OFFER_INTERVAL;
 use villein_core::command::Command;
 use villein_core::text::Text;
 use villein_core::time::Instant;
-use villein_model::limits::QUORUM_OFFER_INTERVAL;
 use villein_model::peer::PeerMessage;
 use villein_model::presence::Presence;
 

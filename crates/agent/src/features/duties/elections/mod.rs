@@ -12,6 +12,7 @@ pub(super) use self::survey::Survey;
 use super::{Duties, LeaseState, LockRequest, datagram, notify};
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
+use crate::limits::ELECTION_HOSTS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use villein_config::guard::protocol::GuardOrder;
@@ -27,12 +28,14 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::floating::mac_text;
 use villein_model::leaders::OUTRANKED;
-use villein_model::limits::{ELECTION_HOSTS, ELECTION_REJOIN_PAUSE};
 use villein_model::peer::PeerMessage;
 use villein_model::problem::listed;
 use villein_model::text::escape;
 use villein_rpc::request::Resume;
 use villein_rpc::response::{Held, LeaseRecord};
+
+/// Shortest time between two dials of failed members whose adverts arrive. In a one-way partition, all of them fail.
+const ELECTION_REJOIN_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Elections {

@@ -7,16 +7,20 @@ use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::features::duties::Duties;
 use crate::features::duties::summary::{ReportedOffers, Summary};
+use crate::limits::{ELECTION_HOSTS, OFFER_REASON};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::election::Role;
 use villein_core::limits::LEASES_WANTED;
 use villein_core::member::{Member, Status};
 use villein_core::text::Text;
+use villein_core::time::Duration;
 use villein_model::elections::ElectionView;
-use villein_model::limits::{ELECTION_HOSTS, OFFER_REASON, OVERLAP_REPORTED};
 use villein_model::peer::{Offer, trailer};
 use villein_rpc::response::{Duty, Holder};
+
+/// Time for which two hosts must both have led to be reported. The answers of a fan-out are not of the same moment.
+const OVERLAP_REPORTED: Duration = Duration::from_secs(3);
 
 /// What this host knows before the others have answered.
 #[derive(Debug)]

@@ -4,14 +4,17 @@
 
 use super::{is_peer, send};
 use crate::cx::Cx;
+use crate::limits::{SPREAD_AT_ONCE, SPREAD_PAUSE};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::limits::LEASE_PACKET;
 use villein_core::member::MemberHead;
 use villein_core::time::Instant;
 use villein_model::leaders::{Table, Term, TermId};
-use villein_model::limits::{LEADER_ANNOUNCEMENTS, SPREAD_AT_ONCE, SPREAD_PAUSE};
 use villein_model::peer::PeerMessage;
+
+/// Times that a leader sends a change to each member. At 1 % packet loss, one member in 10,000 then needs a comparison.
+const LEADER_ANNOUNCEMENTS: usize = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct Announcer {

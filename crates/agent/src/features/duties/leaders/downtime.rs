@@ -4,8 +4,11 @@
 
 use super::Replica;
 use crate::cx::Cx;
+use villein_core::time::Duration;
 use villein_model::leaders::{End, Reason, Term, TermId, outage_between};
-use villein_model::limits::LEADER_HEARTBEAT;
+
+/// Interval at which a leader stores that it still runs. An outage after a power loss seems longer by up to this time.
+const LEADER_HEARTBEAT: Duration = Duration::from_secs(30);
 
 const WAS_DOWN: &str = "the host or its agent was down";
 

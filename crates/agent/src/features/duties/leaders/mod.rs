@@ -20,18 +20,22 @@ use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
 use crate::cx::fanout::Answers;
 use crate::cx::state_file::{Outcome, StateFile};
+use crate::limits::SPREAD_AT_ONCE;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::command::Command;
 use villein_core::member::{MemberHead, Status};
 use villein_core::note::Level;
 use villein_core::text::Text;
-use villein_core::time::{Instant, earliest};
+use villein_core::time::{Duration, Instant, earliest};
 use villein_model::io::{FileContents, FileId};
 use villein_model::leaders::{Table, Term, TermId};
-use villein_model::limits::{MOVE_SETTLE, SPREAD_AT_ONCE};
 use villein_model::peer::PeerMessage;
 use villein_model::text::escape;
+
+/// Time for which a move waits for the previous leader's reason before it is logged, and a change before it is stored. An
+/// announcement reaches 5,000 members sooner.
+const MOVE_SETTLE: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(super) struct Replica {

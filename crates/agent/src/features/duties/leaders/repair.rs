@@ -8,10 +8,21 @@ use crate::cx::ids::FanOutOwner;
 use villein_core::member::MemberHead;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::leaders::Table;
-use villein_model::limits::{LEADER_COMPARISON, LEADER_EXCHANGE_PAUSE, LEADER_LINGER, LEADER_PARTNERS};
 use villein_model::peer::PeerMessage;
+
+/// Interval at which an agent sends the digest of its terms to one member: a twentieth of the packets of an idle node.
+const LEADER_COMPARISON: Duration = Duration::from_secs(10);
+
+/// Members that are drawn at once for the comparisons of terms, because a draw visits the whole member list.
+const LEADER_PARTNERS: usize = 16;
+
+/// Time for which comparisons continue after the last change if no duty has a leader.
+const LEADER_LINGER: Duration = Duration::from_mins(10);
+
+/// Shortest time between two exchanges of all terms that an agent starts.
+const LEADER_EXCHANGE_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Repair {

@@ -14,13 +14,17 @@ use super::guards::FROZEN;
 use super::{Duties, LEASE_MARK, address};
 use crate::cx::Cx;
 use crate::cx::effect::ReplyTo;
+use crate::limits::{LEASES_LISTED, OFFER_REASON};
 use std::collections::BTreeMap;
 use villein_core::command::Command;
 use villein_core::limits::LEASE_NAME;
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
-use villein_model::limits::{LEASES_LISTED, OFFER_REASON, OFFERS_AT_ONCE, PROBLEM_NAMES};
+use villein_model::limits::PROBLEM_NAMES;
 use villein_model::peer::{Offer, PeerMessage};
+
+/// Offers in a datagram. They fit with the longest names and reasons.
+const OFFERS_AT_ONCE: usize = 3;
 
 /// Offers of this host, and those that it knows of.
 #[derive(Debug, Default)]

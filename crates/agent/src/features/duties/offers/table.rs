@@ -6,17 +6,24 @@
 //! Invariant: an offer that has expired or was superseded never counts again.
 
 use crate::cx::Cx;
+use crate::limits::{ELECTION_HOSTS, QUORUM_OFFER_INTERVAL, review_pause};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use villein_core::catalog::{List, Lists, Size};
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
-use villein_core::time::{Instant, earliest};
-use villein_model::limits::{
-    ELECTION_HOSTS, OFFER_SILENCE, OFFERS, QUORUM_OFFER_INTERVAL, QUORUM_OFFER_SILENCE, review_pause,
-};
+use villein_core::time::{Duration, Instant, earliest};
 use villein_model::marker::Marker;
 use villein_model::peer::Offer;
+
+/// Time for which they remember that of a live member. One that is partitioned is marked as failed sooner.
+const QUORUM_OFFER_SILENCE: Duration = Duration::from_secs(30);
+
+/// Offers of duties that a voter keeps: sixteen for each of a thousand hosts. Further ones are not listed.
+const OFFERS: usize = 1 << 14;
+
+/// Time after which a voter forgets the offers of a live host that does not repeat them. It asks every minute.
+const OFFER_SILENCE: Duration = Duration::from_secs(150);
 
 #[derive(Debug, Default)]
 pub(crate) struct OfferTable {

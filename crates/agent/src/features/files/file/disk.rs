@@ -11,12 +11,14 @@ use villein_config::entry::file::Source;
 use villein_core::member::Member;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::REJECTED_PAUSE;
 use villein_model::render::hosts;
 use villein_model::render::revision::without_revisions;
 use villein_model::render::template::Template;
 use villein_model::text::escape;
 use xxhash_rust::xxh64::xxh64;
+
+/// Pause before contents that a program has rejected are tried again without a reload of the agent.
+const REJECTED_PAUSE: Duration = Duration::from_mins(15);
 
 #[derive(Debug, Default)]
 pub(in crate::features::files) struct Disk {

@@ -10,9 +10,11 @@ use crate::io::render::{RenderId, RenderJob, RenderOutput};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_core::text::Text;
-use villein_model::limits::RENDER_CHANGED_HOSTS;
 use villein_model::service::Provider;
 use villein_model::service::changes::Change;
+
+/// Hosts whose changes during a render are judged when it ends, within one input. If more change, the file is rendered again.
+const RENDER_CHANGED_HOSTS: usize = 512;
 
 /// The result of a request for contents.
 #[derive(Debug)]

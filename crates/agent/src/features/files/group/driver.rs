@@ -12,12 +12,15 @@ use crate::features::files::report::Wait;
 use crate::features::files::update::{Decision, Event, Evidence, Purpose, Step, Target, Task, Update};
 use crate::features::files::verdicts::Origin;
 use crate::io::render::{RenderId, RenderOutput};
+use crate::limits::OBSERVE_PAUSE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use villein_core::time::{Instant, earliest};
+use villein_core::time::{Duration, Instant, earliest};
 use villein_model::io::processes::{Gap, Observation};
 use villein_model::io::{ChildId, ChildStatus, FileId};
-use villein_model::limits::{OBSERVE_ANSWER, OBSERVE_PAUSE};
+
+/// Time in which the driver must answer with one. That takes milliseconds.
+const OBSERVE_ANSWER: Duration = Duration::from_secs(5);
 
 /// An input that one of the running updates may be waiting for. That update takes its contents.
 #[derive(Debug)]

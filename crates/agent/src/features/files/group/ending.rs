@@ -8,9 +8,12 @@ use crate::features::files::secrets;
 use crate::features::files::update::{
     Change, Evidence, Existing, FileOutcome, Outcome, Purpose, ReloadFault, Trust,
 };
+use crate::limits::FILE_LOOK;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{FILE_LOOK, PROGRAM_LOOK};
+
+/// Interval at which a program whose processes have been seen is looked for.
+const PROGRAM_LOOK: Duration = Duration::from_secs(10);
 
 impl Group {
     /// What has failed is tried again after a pause.

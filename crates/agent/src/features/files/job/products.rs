@@ -9,12 +9,17 @@ use crate::features::files::wanted_services::ServiceLookups;
 use std::collections::{BTreeMap, BTreeSet};
 use villein_core::text::Text;
 use villein_model::host::Host;
-use villein_model::limits::{LEFT_OUT_NAMED, PREVIEW_SERVICES};
 use villein_model::render::revision::Revision;
 use villein_model::render::selector::Chosen;
 use villein_model::render::{Contents, Form};
 use villein_model::service::ServiceName;
 use villein_model::text::escape;
+
+/// Services of one file for which it renders again, to see whether the file shows them. Beyond that, reading counts as showing.
+const PREVIEW_SERVICES: usize = 16;
+
+/// Members that cannot be in a file and are named in the log; the others are only counted.
+const LEFT_OUT_NAMED: usize = 5;
 
 const UNUSED_REVISION: &str =
     "its template does not print 'revision' unchanged, so 'loaded' confirms nothing";

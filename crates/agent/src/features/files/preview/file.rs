@@ -20,6 +20,7 @@ use crate::features::files::update::{
 use crate::features::files::verified::{Values, Verified};
 use crate::features::files::{Files, secrets};
 use crate::io::render::RenderId;
+use crate::limits::{FILE_COMMAND, PREVIEW_WAIT};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_config::generation::Entry;
@@ -27,7 +28,9 @@ use villein_core::store::kv::{Error, Outcome, Scope};
 use villein_core::time::Instant;
 use villein_model::encryption::EncryptedPrefixes;
 use villein_model::io::{FileId, FileOp};
-use villein_model::limits::{FILE_COMMAND, PREVIEW_VALUE_ROUNDS, PREVIEW_WAIT};
+
+/// Times that it fetches further keys for one template.
+const PREVIEW_VALUE_ROUNDS: u32 = 32;
 
 const OWNER: FileOwner = FileOwner::Reload;
 

@@ -20,6 +20,7 @@ use super::operations::start_operation;
 use super::update::Target;
 use crate::cx::Cx;
 use crate::cx::ids::FileOwner;
+use crate::limits::PREVIEW_WAIT;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use villein_config::generation::Entry;
@@ -29,7 +30,6 @@ use villein_core::store::kv::{Outcome, Scope};
 use villein_core::time::Instant;
 use villein_model::encryption::EncryptedPrefixes;
 use villein_model::io::{Contents, FileId, FileOp};
-use villein_model::limits::PREVIEW_WAIT;
 
 /// The previews of some entries, one at a time.
 #[derive(Debug)]

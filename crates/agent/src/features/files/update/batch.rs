@@ -12,8 +12,10 @@ use super::steps::{Change, Event, Existing, FileOutcome, Outcome, Step, Target, 
 use std::path::PathBuf;
 use villein_core::time::Instant;
 use villein_model::io::{Contents, FileOp};
-use villein_model::limits::FILE_TRIES;
 use villein_model::render::revision::Revision;
+
+/// Times that a file is made anew because somebody else has changed it while it was written.
+const FILE_TRIES: u32 = 20;
 
 /// Why a reload fails whatever the files say.
 const LIKELY_CAUSE: &str = "the program is probably not running, or the command is wrong";

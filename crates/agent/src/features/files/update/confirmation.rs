@@ -12,13 +12,22 @@ use super::examination::Examination;
 use super::handover::{Handover, Progress};
 use super::program::{Presence, Program};
 use super::steps::{Event, Step};
+use crate::limits::{LOAD_WAIT, LOADED_OVERLAP, LOADED_STREAK, OBSERVE_PAUSE};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::processes::{Gap, Observation};
-use villein_model::limits::{
-    LOAD_WAIT, LOADED_BUSY, LOADED_LINGERING, LOADED_NEW_LISTENER, LOADED_OVERLAP, LOADED_PAUSE_MAX,
-    LOADED_STREAK, OBSERVE_PAUSE,
-};
+
+/// Time after which a program that still answers with its old revision has probably rejected the new one.
+const LOADED_LINGERING: Duration = Duration::from_secs(5);
+
+/// The wait for a program that has not answered before, if the listener that `loaded` asks may be as new as the file.
+const LOADED_NEW_LISTENER: Duration = Duration::from_secs(3);
+
+/// Time after its last answer in which a program whose processes are hidden may still ignore the signal for the next reload.
+const LOADED_BUSY: Duration = Duration::from_millis(500);
+
+/// The longest pause between two questions during a wait.
+const LOADED_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Confirmation {

@@ -1,9 +1,9 @@
 //! What the agent can know about whether a program runs its files.
 
+use crate::limits::LOADED_ANSWER;
 use std::fmt;
 use villein_core::gotext;
 use villein_model::io::processes::Gap;
-use villein_model::limits::LOADED_ANSWER;
 use villein_model::render::revision::Revision;
 
 /// It is displayed as a sentence about "the program".

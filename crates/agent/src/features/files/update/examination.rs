@@ -7,9 +7,9 @@ use super::answers::Questions;
 use super::evidence::{Doubt, Evidence};
 use super::program::{Presence, Program};
 use super::steps::{Event, Step};
+use crate::limits::{LOADED_OVERLAP, LOADED_STREAK};
 use villein_core::time::Instant;
 use villein_model::io::processes::{Gap, Observation};
-use villein_model::limits::{LOADED_OVERLAP, LOADED_STREAK};
 
 #[derive(Debug)]
 pub(super) struct Examination {

@@ -1,14 +1,17 @@
 //! What updates remember about the program that reads a group of files.
 
 use super::evidence::{Abstention, Doubt, Evidence};
+use crate::limits::{LOAD_WAIT, REVISIONS_KNOWN};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use villein_config::entry::file::RevisionSource;
 use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::processes::{Gap, Observation, ProcessId};
-use villein_model::limits::{LOAD_WAIT, LOADED_WAIT, REVISIONS_KNOWN};
 use villein_model::render::revision::Revision;
+
+/// The least wait for a new revision where only `loaded` can tell. Loads with many certificates or slow name servers take half of it.
+const LOADED_WAIT: Duration = Duration::from_secs(20);
 
 /// The memory of one program.
 #[derive(Debug, Default)]

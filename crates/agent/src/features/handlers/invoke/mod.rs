@@ -29,13 +29,13 @@ use crate::cx::Cx;
 use crate::features::handlers::reported::Reported;
 use crate::features::handlers::responses::{HandlerAnswers, HandlerOutput};
 use crate::features::handlers::script::Job;
+use crate::limits::HANDLER_FAULT_MEMORY;
 use villein_config::entry::handler::{EventFilter, Handler};
 use villein_config::lint::command::program_name;
 use villein_core::member::Event;
 use villein_core::time::Instant;
 use villein_model::contact::Contact;
 use villein_model::io::{ChildId, ChildStatus};
-use villein_model::limits::HANDLER_FAULT_MEMORY;
 use villein_model::service::{Health, Instance, changes};
 
 /// All handlers with their waiting events and running scripts.

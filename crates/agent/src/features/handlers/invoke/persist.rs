@@ -9,12 +9,15 @@ use crate::cx::Cx;
 use crate::cx::faults::{FailedFile, Fault};
 use crate::features::handlers::events_file::{self, Mark, Record};
 use crate::features::handlers::script::Job;
+use crate::limits::{EVENTS_FILE_DEAD, EVENTS_FILE_RETRY};
 use villein_config::entry::handler::Handler;
 use villein_core::note::Level;
 use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_model::io::{ChildId, Process};
-use villein_model::limits::{EVENTS_FILE_BYTES, EVENTS_FILE_DEAD, EVENTS_FILE_RETRY};
+
+/// Bytes of events that are kept for the next agent: the full queues of four handlers. When more wait, none are kept.
+const EVENTS_FILE_BYTES: usize = 64 << 20;
 
 /// Writer of the events file.
 #[derive(Debug)]

@@ -14,8 +14,16 @@ use std::sync::Arc;
 use villein_config::entry::handler::Handler;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
-use villein_model::limits::{HANDLER_EVENT_OVERHEAD, HANDLER_MEMBER_EVENTS, HANDLER_QUEUE_BYTES};
 use villein_model::text::escape;
+
+/// Member events that wait for one handler before they are merged. Merging loses no member's last state.
+const HANDLER_MEMBER_EVENTS: usize = 1024;
+
+/// Bytes of the events that wait for one handler: several times the member events of a large cluster. The oldest are dropped.
+const HANDLER_QUEUE_BYTES: usize = 16 << 20;
+
+/// Memory that a waiting event takes beside its contents. It counts towards that limit, so that small events are bounded too.
+const HANDLER_EVENT_OVERHEAD: usize = 256;
 
 /// A handler with its waiting events.
 #[derive(Debug)]

@@ -11,12 +11,12 @@ use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
 use crate::features::handlers::events_file::{self, Kept, Script};
 use crate::features::handlers::script::Job;
+use crate::limits::HANDLER_INTERRUPTIONS;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_config::entry::handler::Handler;
 use villein_core::note::Level;
 use villein_model::io::Process;
-use villein_model::limits::HANDLER_INTERRUPTIONS;
 use villein_model::service::Health;
 use villein_model::text::escape;
 

@@ -9,14 +9,17 @@ use crate::cx::child::timeout::{Enforced, Limit, failure, redacted};
 use crate::features::handlers::report::Exit;
 use crate::features::handlers::responses::HandlerOutput;
 use crate::features::handlers::script::Asked;
+use crate::limits::HANDLER_STILL_RUNNING;
 use std::sync::Arc;
 use villein_config::entry::handler::Handler;
 use villein_core::gotext::duration;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus, Process};
-use villein_model::limits::{HANDLER_SLOW, HANDLER_STILL_RUNNING};
 use villein_model::text::escape;
+
+/// Running time after which a handler is logged as slow (agent.md 7).
+const HANDLER_SLOW: Duration = Duration::from_secs(1);
 
 /// A running script.
 #[derive(Debug)]

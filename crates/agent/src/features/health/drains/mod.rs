@@ -15,8 +15,13 @@ use super::timer::{Now, Timer};
 use villein_config::entry::service::{ServiceRule, Source};
 use villein_core::time::Duration;
 use villein_model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK, Removal};
-use villein_model::limits::{ABSENT_DRAIN, ABSENT_DRAINS};
 use villein_model::service::ServiceName;
+
+/// Time for which the drain of an absent instance or service waits for its return. It covers a working day of maintenance.
+const ABSENT_DRAIN: Duration = Duration::from_hours(24);
+
+/// Drains of absent instances, and separately of absent services: as many as a host can lose at once.
+const ABSENT_DRAINS: usize = 256;
 
 /// Precedes the name of a service in the snapshot if its drain outlasts its instances.
 const LASTING: char = '*';

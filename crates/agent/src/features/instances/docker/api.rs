@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::limits::HTTP_HEADERS;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
-use villein_model::limits::HTTP_HEADERS;
 use villein_model::text::escape;
 
 /// The events that can change an instance. The `exec` events of each `HEALTHCHECK` are not among them.

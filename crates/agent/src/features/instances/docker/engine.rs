@@ -13,14 +13,29 @@ use super::api::{self, Config, Daemon, Details, Event, Image, LibpodDetails, Que
 use super::container::Container;
 use super::labels::{self, Labels};
 use crate::cx::Cx;
+use crate::limits::{DOCKER_LISTING, DOCKER_STOPPING};
 use villein_core::note::Level;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::drain::{Removal, fingerprint};
-use villein_model::limits::{
-    DOCKER_LAST_PING, DOCKER_LINGER, DOCKER_LISTING, DOCKER_RESPONSE, DOCKER_RETRY, DOCKER_STOPPING,
-    DOCKER_TIMEOUT, PODMAN_LISTING,
-};
 use villein_model::text::escape;
+
+/// Time for one answer of Docker.
+const DOCKER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time for Docker to answer an agent whose container is stopped. Under socket activation, a daemon that stops refuses nothing.
+const DOCKER_LAST_PING: Duration = Duration::from_secs(2);
+
+/// Time for which that agent then stays, so that the others learn that its containers are out. Docker kills it after 10 s.
+const DOCKER_LINGER: Duration = Duration::from_secs(1);
+
+/// Pause after Docker has failed.
+const DOCKER_RETRY: Duration = Duration::from_secs(1);
+
+/// Interval at which Podman's containers are listed while one is announced. No event says that a stop has begun.
+const PODMAN_LISTING: Duration = Duration::from_secs(2);
+
+/// Bytes of one answer or event of Docker: the list of several thousand containers.
+const DOCKER_RESPONSE: usize = 16 << 20;
 
 /// What is known of one daemon, and the conversation with it.
 #[derive(Debug, Default)]

@@ -6,11 +6,11 @@ use crate::cx::effect::{Effect, ListPart};
 use crate::features::instances::Input;
 use crate::features::instances::tests::Host;
 use crate::io::Action;
+use crate::limits::DOCKER_LISTING;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use villein_config::entry::check::Method;
 use villein_config::entry::service::Source;
-use villein_model::limits::DOCKER_LISTING;
 
 const ON: &str = r#"{"docker": true}"#;
 
