@@ -30,9 +30,7 @@ pub struct Program {
     pub user: Option<Vec<u8>>,
     /// Variables to set: name and value.
     pub env: Vec<(Vec<u8>, Vec<u8>)>,
-    /// Whether it prints to the agent's standard error. Then [`Input::ProgramEnded`] has no output.
-    ///
-    /// [`Input::ProgramEnded`]: villein_agent::io::Input::ProgramEnded
+    /// Whether it prints to the agent's standard error. Then `Input::ProgramEnded` has no output.
     pub prints: bool,
     /// Standard input.
     #[serde(serialize_with = "raw")]
