@@ -5,7 +5,7 @@ use villein_agent::io::Input;
 use villein_config::Settings;
 use villein_config::entry::handler::Handler;
 use villein_core::time::Duration;
-use villein_model::io::Signal;
+use villein_model::io::{Conn, ConnEvent, Signal};
 use villein_rpc::request::{Lock, Why};
 use villein_rpc::response::{Account, FromReply};
 use villein_rpc::{Limits, Objects, Request};
@@ -144,24 +144,29 @@ fn a_stream_that_began_during_a_brief_failure_gets_the_state_again() {
 
 #[test]
 #[ignore = "slow"]
-fn a_client_that_does_not_read_loses_only_its_own_stream() {
-    let mut cluster = Cluster::new([config_of("alpha", 1)]);
+fn a_client_that_does_not_read_loses_only_its_own_stream_but_not_to_one_burst() {
+    let mut config = config_of("alpha", 1);
+    // Only the native dialect has long events.
+    config.node.native = true;
+    let mut cluster = Cluster::new([config]);
     cluster.browse(0, 1, NEAR, &get("/v1/events"));
     cluster.hosts[0].drains = false;
-    let body = "x".repeat(400);
-    let fire = format!(
-        "POST /v1/events/load?coalesce=false HTTP/1.1\r\nHost: localhost\r\nContent-Length: 400\r\n\r\n{body}"
-    );
-    for number in 0..11_000 {
-        cluster.browse(0, 100 + number, SOCKET, fire.as_bytes());
-        cluster.give(
-            0,
-            Input::Conn {
-                conn: villein_model::io::Conn::Http(100 + number),
-                event: villein_model::io::ConnEvent::Failed("done"),
-            },
-        );
-    }
+    let body = "x".repeat(65_000);
+    let request =
+        format!("POST /v1/events/load HTTP/1.1\r\nHost: localhost\r\nContent-Length: 65000\r\n\r\n{body}");
+    let fire = |cluster: &mut Cluster, conns: std::ops::Range<u64>| {
+        for conn in conns {
+            cluster.browse(0, conn, SOCKET, request.as_bytes());
+            cluster.give(0, Input::Conn { conn: Conn::Http(conn), event: ConnEvent::Failed("done") });
+        }
+    };
+
+    // The events behind a gap are released within one input, so even the quickest client reads nothing between them.
+    let burst = villein_core::limits::EVENTS_UNDER_WAY as u64 + 1;
+    fire(&mut cluster, 100..100 + burst);
+    assert!(!cluster.hosts[0].closed.contains(&1));
+
+    fire(&mut cluster, 1000..1050);
     assert!(cluster.hosts[0].closed.contains(&1));
     assert!(cluster.log_since(0, 0).contains("closed an HTTP event stream: the client is not reading it"));
     cluster.hosts[0].drains = true;

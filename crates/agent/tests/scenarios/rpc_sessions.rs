@@ -5,9 +5,9 @@ use crate::lab::{self, Lab, config, contains, handlers};
 use proptest::prelude::*;
 use villein_agent::io::{Action, Input, Outbox};
 use villein_agent::limits::{
-    BURST_LINES, JOIN_LOOKUPS, JOINS, LOG_BACKLOG, LOG_LINES, RPC_BACKLOG_BYTES, RPC_BACKLOG_RECORDS,
-    RPC_BACKLOG_TOTAL, RPC_CONNECTIONS, RPC_INPUT_BYTES, RPC_QUERIES, RPC_QUERY_TIMEOUT, RPC_STREAMS,
-    RPC_WINDOW_BYTES,
+    BURST_LINES, JOIN_LOOKUPS, JOINS, LOG_BACKLOG, LOG_LINES, RPC_BACKLOG_RECORDS, RPC_BACKLOG_TOTAL,
+    RPC_CONNECTIONS, RPC_INPUT_BYTES, RPC_QUERIES, RPC_QUERY_TIMEOUT, RPC_STREAMS, RPC_WINDOW_BYTES,
+    STREAM_BACKLOG_BYTES,
 };
 use villein_config::Settings;
 use villein_core::time::Duration;
@@ -611,7 +611,7 @@ fn queries_without_end_leave_room_for_others() {
 #[test]
 #[ignore = "slow"]
 fn unread_records_are_bounded_per_client_and_in_total() {
-    const READERS: u64 = 2 + (RPC_BACKLOG_TOTAL / RPC_BACKLOG_BYTES) as u64;
+    const READERS: u64 = 2 + (RPC_BACKLOG_TOTAL / STREAM_BACKLOG_BYTES) as u64;
     let mut lab = Lab::with_clients([0]);
     for conn in 1..=READERS {
         lab.client(conn);
@@ -621,7 +621,7 @@ fn unread_records_are_bounded_per_client_and_in_total() {
         lab.take(conn);
     }
     lab.drains = false;
-    for _ in 0..RPC_BACKLOG_BYTES / (RPC_STREAMS * 400) + 10 {
+    for _ in 0..STREAM_BACKLOG_BYTES / (RPC_STREAMS * 400) + 10 {
         lab.request(0, 1, &event("e"));
         lab.give(Input::Conn { conn: Conn::Rpc(0), event: ConnEvent::Drained });
     }
@@ -631,7 +631,7 @@ fn unread_records_are_bounded_per_client_and_in_total() {
         lab.take(conn);
         lab.give(Input::Conn { conn: Conn::Rpc(conn), event: ConnEvent::Drained });
         let waited = lab.take(conn).len();
-        assert!(waited <= RPC_BACKLOG_BYTES, "{waited}");
+        assert!(waited <= STREAM_BACKLOG_BYTES, "{waited}");
         all += waited;
     }
     assert!(all <= RPC_BACKLOG_TOTAL && all > RPC_BACKLOG_TOTAL - 1000, "{all}");

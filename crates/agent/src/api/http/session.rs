@@ -15,7 +15,7 @@ use crate::api::access::Grant;
 use crate::api::listing::{List, Listings};
 use crate::cx::Cx;
 use crate::cx::buffers::trim;
-use crate::limits::{HTTP_BODY, HTTP_HEAD, RPC_WINDOW_BYTES, WRONG_TOKENS};
+use crate::limits::{HTTP_BODY, HTTP_HEAD, RPC_WINDOW_BYTES, STREAM_BACKLOG_BYTES, WRONG_TOKENS};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use villein_core::member::Member;
@@ -27,9 +27,6 @@ use villein_model::io::{Conn, ConnEvent, ConnOp};
 
 /// Time for a whole request, and for the next one on a connection.
 const HTTP_IDLE: Duration = Duration::from_secs(60);
-
-/// Bytes of a stream that wait for a client: the state of some thousand members.
-const HTTP_BACKLOG_BYTES: usize = 4 << 20;
 
 /// Bytes of the body of an HTTP request for keys: the largest transaction, as JSON.
 const KV_BODY: usize = 5 << 18;
@@ -399,7 +396,7 @@ impl Session {
         self.backlog_bytes += sent.len();
         self.backlog.push_back(Output::Bytes(sent));
         self.meter(cx);
-        self.backlog_bytes <= HTTP_BACKLOG_BYTES && !self.is_over_allowance(cx)
+        self.backlog_bytes <= STREAM_BACKLOG_BYTES && !self.is_over_allowance(cx)
     }
 
     /// Continues a stream with a record that has a list, from the next [`flush`](Session::flush) on.

@@ -16,7 +16,7 @@ use crate::api::access::Need;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::RequestId;
-use crate::limits::{RPC_BACKLOG_BYTES, RPC_BACKLOG_RECORDS};
+use crate::limits::{RPC_BACKLOG_RECORDS, STREAM_BACKLOG_BYTES};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_config::Settings;
@@ -162,7 +162,7 @@ impl Session {
     }
 
     fn room(&self, all: usize) -> Room {
-        Room { connection: RPC_BACKLOG_BYTES.saturating_sub(self.backlog_bytes()), all }
+        Room { connection: STREAM_BACKLOG_BYTES.saturating_sub(self.backlog_bytes()), all }
     }
 
     /// Bytes of waiting requests.

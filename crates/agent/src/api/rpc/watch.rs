@@ -9,7 +9,7 @@ use super::Rpc;
 use super::lists::Wanted;
 use super::session::{Outcome, Session, encoded};
 use crate::cx::Cx;
-use crate::limits::RPC_BACKLOG_BYTES;
+use crate::limits::STREAM_BACKLOG_BYTES;
 use villein_core::member::{Event, Member, MemberEventKind};
 use villein_model::account::Account;
 use villein_model::records;
@@ -28,7 +28,7 @@ pub(super) struct Watch {
 impl Session {
     /// Whether the client has a watch, and is not too far behind. No record of any of its requests is dropped then.
     pub(super) fn keeps_up(&self) -> bool {
-        self.watch.is_some() && self.output.unread() <= RPC_BACKLOG_BYTES
+        self.watch.is_some() && self.output.unread() <= STREAM_BACKLOG_BYTES
     }
 
     /// Begins with all members.
