@@ -2,7 +2,7 @@
 
 use super::reach::Reach;
 use crate::cx::Cx;
-use crate::features::duties::Summary;
+use crate::features::duties::{Summary, is_drained};
 use crate::limits::{FIRST_CONTACT, WHY_DAY};
 use crate::records::history::ChangeKind;
 use crate::view::View;
@@ -40,7 +40,13 @@ pub(super) fn problems(summary: &Summary, reach: &Reach, view: View<'_>, cx: &Cx
     for (name, (hosts, why)) in without_standby {
         let is_elected = summary.without_quorum.contains(name);
         for host in hosts {
-            let remedy = match (Presence::of(host, cx.node).is_alive(), is_elected) {
+            // A drain is planned, and may have begun since the survey.
+            let is_alive = Presence::of(host, cx.node).is_alive();
+            if is_alive && is_drained(host, cx) {
+                continue;
+            }
+
+            let remedy = match (is_alive, is_elected) {
                 (false, _) => remedy::lost_standby(remedy::argument(host)),
                 (true, true) => remedy::no_elected_standby(),
                 (true, false) => remedy::no_standby(),

@@ -49,7 +49,7 @@ use self::routes::Routes;
 use self::shutdown::Shutdown;
 use self::standbys::Standbys;
 use self::storage::{Found, News, Storage};
-pub(crate) use self::summary::Summary;
+pub(crate) use self::summary::{Summary, is_drained};
 use self::supervisor::Supervisor;
 pub(crate) use self::voters::stateless_voter_warning;
 use crate::cx::Cx;

@@ -88,7 +88,7 @@ impl Summary {
 /// The offers in the answers of the voters, by duty and host.
 pub(super) type ReportedOffers = BTreeMap<Text, BTreeMap<Text, Offer>>;
 
-fn is_drained(host: &Text, cx: &Cx<'_>) -> bool {
+pub(crate) fn is_drained(host: &Text, cx: &Cx<'_>) -> bool {
     cx.node
         .member(host)
         .is_some_and(|member| OutOfService::of(&member.tags).is_some_and(|out| out.is_drained()))

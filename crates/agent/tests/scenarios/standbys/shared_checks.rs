@@ -1,10 +1,11 @@
 //! With `may_fail`, a failing standby is a warning only if a standby can pass the check at all.
 
 use super::{GUARD, LEADER, OBSERVER, STANDBY, Site};
-use crate::voters::seconds;
+use crate::voters::{CLIENT, seconds};
 use serde_json::json;
 use villein_rpc::Request;
 use villein_rpc::duties::GuardReport;
+use villein_rpc::request::Drain;
 
 /// A site, and the runs that its two guards have passed in a row.
 struct Pair {
@@ -71,6 +72,18 @@ fn standby_that_has_passed_beside_the_leader_is_missed_also_after_restarts() {
         }
         assert_eq!(pair.problems(), WARNING);
     }
+}
+
+#[test]
+fn drain_of_a_failing_standby_ends_the_warning_before_the_next_survey() {
+    let mut pair = Pair::new(true);
+    pair.play("+++++", "+++++");
+    assert_eq!(pair.problems(), WARNING);
+
+    let standby = pair.site.at(STANDBY);
+    pair.site.cluster.request(standby, CLIENT, 1, &Request::Drain(Drain::default()));
+    pair.site.cluster.pass(seconds(1));
+    assert_eq!(pair.site.status(OBSERVER).faults, []);
 }
 
 #[test]
