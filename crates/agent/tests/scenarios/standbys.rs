@@ -11,8 +11,8 @@ use villein_agent::io::Input;
 use villein_model::io::{ChildStatus, ConfigFile, Conn, ConnEvent, Printed, ProcessEnv, Service, Signal};
 use villein_rpc::Request;
 use villein_rpc::duties::GuardReport;
-use villein_rpc::request::{Drain, ForceLeave, Lock, StatusOf, Stop};
-use villein_rpc::response::Status;
+use villein_rpc::request::{Doctor, Drain, ForceLeave, Lock, StatusOf, Stop};
+use villein_rpc::response::{Finding, Status};
 
 const GUARD: u64 = 2;
 
@@ -231,6 +231,13 @@ fn lost_standby_is_folded_under_its_failed_host() {
         let faults = site.status(LEADER).faults;
         let effect = faults.iter().find(|fault| fault.code == "duty-no-standby").unwrap();
         assert_eq!(faults[effect.cause_in(&faults).unwrap()].code, "host-failed");
+
+        let client = (site.at(LEADER), CLIENT);
+        let findings: Vec<Finding> =
+            ask_on(&mut site.cluster, client, &Request::Doctor(Doctor::default())).unwrap();
+        let effect = findings.iter().position(|finding| finding.code == "duty-no-standby").unwrap();
+        assert_has(&findings[effect].what.to_string(), "(an effect of a problem above)");
+        assert!(findings[..effect].iter().any(|finding| finding.node == "n3"), "{findings:?}");
     }
 }
 

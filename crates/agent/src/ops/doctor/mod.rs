@@ -430,13 +430,15 @@ fn add_known(
             && members.iter().any(|member| member.name == *host);
         is_seen || finding.code == Code::ClockSkew
     };
-    known.retain(|placed| {
-        !is_tested(placed) && (names.is_empty() || names.contains(&placed.0) || *placed.0 == *own)
-    });
+    known.retain(|(host, _)| names.is_empty() || names.contains(host) || **host == *own);
+    let (tested, known): (Vec<Placed>, Vec<Placed>) = known.into_iter().partition(is_tested);
     let overloaded = known.iter().filter(|(_, finding)| finding.kind() == kind::OVERLOAD);
     let overloaded = overloaded.map(|(host, _)| host.clone()).collect();
-    let known = folded(known);
-    let causes = Causes::new(known.iter().map(|(hosts, problem)| (&hosts[..], problem))).roots();
+
+    // What the tests have found has its own diagnosis, but is still the cause of other problems.
+    let (known, tested) = (folded(known), folded(tested));
+    let all = known.iter().chain(&tested).map(|(hosts, problem)| (&hosts[..], problem));
+    let causes = Causes::new(all).roots();
     for (at, (hosts, problem)) in known.iter().enumerate() {
         let diagnosis = Diagnosis::of_status(hosts, problem);
         findings.push(match causes[at] {
