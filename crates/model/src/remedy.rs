@@ -173,7 +173,7 @@ remedies! {
     site_with_tls_error() = "look at the certificate with 'curl -v' and the check's URL; renew it, or name it with Host in the site check's \"headers\", or set \"tls_skip_verify\"; after an edit, run 'villein reload'";
     unresolved_site(name) = "try 'getent hosts {name}' on the host that checks, and repair that name in DNS or in the site check's \"check\"";
     silent_site() = "on its load balancers, look at the firewall ('nft list ruleset'), the addresses ('ip address') and the load; 'villein duties' shows the leader";
-    unreachable_site_address(duty) = "its hosts answer at their own addresses, so compare 'ip address', 'ss -lntp' and 'nft list ruleset' on the leader with the check's URL; 'villein duties -move={duty}' moves the address to a standby";
+    unreachable_site_address(duty) = "a host of its duty answers at its own address, so compare 'ip address', 'ss -lntp' and 'nft list ruleset' on the leader with that host and the check's URL; 'villein duties -move={duty}' moves the address to a standby";
     unknown_site_duty() = "compare 'duty' in that host's site check with the names in 'villein duties', correct the wrong one, and run 'villein reload'";
     failing_site_host(host) = "on {host}, compare 'ss -lntp' with the check's URL, and the load balancer's configuration with that of the other hosts; until it is repaired, 'villein drain' there keeps the duty away";
 
