@@ -96,6 +96,9 @@ fn switch_with_drained_standby_never_has_two_leaders() {
         site.wait_for_standby(SECOND);
     }
     site.reload(SECOND, Some(&duty(false)));
+    // SIGHUP takes effect only after its preview. Until then, the standby would rightly take the lease.
+    let duties = || site.villein(NEIGHBOUR, "duties").stdout;
+    wait_until("the standby has left the queue", || !duties().contains("waiting: node2"), duties);
     site.villein(FIRST, "drain -force");
     site.wait_for_output(NEIGHBOUR, "duties", "on node2, the duty needs a quorum on node1");
     site.expect_history(V4, "+1 -1 +1 -1 +1 -1");
