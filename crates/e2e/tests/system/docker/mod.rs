@@ -102,6 +102,9 @@ fn instances_survive_agent_and_docker_restarts() {
     wait_until("the handler has heard of the new one", || heard().contains(&format!("{new}\twell")), heard);
     assert!(heard().lines().all(|line| line.contains(&new)), "{}", heard());
 
+    // The next agent rightly repeats an update that is interrupted before its reload is confirmed.
+    site.lb.agent.wait_for(&format!("changed: web:{}", site.id("c")));
+
     // The load balancer's own agent writes no file from a list that is not complete yet.
     site.lb.restart("TERM");
     site.sees("a=well b=well c=well");
