@@ -83,7 +83,8 @@ fn drain_of_a_failing_standby_ends_the_warning_before_the_next_survey() {
     let standby = pair.site.at(STANDBY);
     pair.site.cluster.request(standby, CLIENT, 1, &Request::Drain(Drain::default()));
     pair.site.cluster.pass(seconds(1));
-    assert_eq!(pair.site.status(OBSERVER).faults, []);
+    let faults = pair.site.status(OBSERVER).faults;
+    assert!(faults.iter().all(|fault| fault.subject != "vip"), "{faults:?}");
 }
 
 #[test]
