@@ -15,12 +15,12 @@ const HOST: &str = "node1";
 struct Proxy {
     duty: &'static str,
     template: &'static str,
-    /// The rest of its configuration, with room for fewer than [`CLIENTS`] connections.
+    /// The rest of its configuration, with room for fewer than [`CLIENTS_PER_STEP`] connections.
     around: [&'static str; 2],
     start: &'static str,
 }
 
-const CLIENTS: usize = 40;
+const CLIENTS_PER_STEP: usize = 20;
 
 const HAPROXY: Proxy = Proxy {
     duty: "address.json",
@@ -82,32 +82,46 @@ impl Site {
         run(command.args(["timeout", "2", "sh", "-c", script])).status == Some(0)
     }
 
-    /// Opens connections whose requests wait for a backend that never answers. nginx needs two for each of those, so
-    /// incomplete requests take the rest.
+    /// Opens connections until the load balancer no longer answers. The first requests wait for a backend that never answers.
+    /// nginx needs two connections for each of those, so incomplete requests take the rest.
     fn fill(&self) -> (TcpListener, Vec<TcpStream>) {
-        self.hosts.inside(HOST, || {
-            let backend = TcpListener::bind("127.0.0.1:8080").expect("the port is free");
-            let connect = |number| {
-                let mut client = TcpStream::connect("127.0.0.1:80").expect("the kernel accepts it");
-                // nginx may have closed it already.
-                let _ = client.write_all(if number < 4 { b"GET / HTTP/1.0\r\n\r\n" } else { b"GET /" });
-                client
-            };
-            (backend, (0..CLIENTS).map(connect).collect())
-        })
+        let backend =
+            self.hosts.inside(HOST, || TcpListener::bind("127.0.0.1:8080").expect("the port is free"));
+        let mut clients = Vec::new();
+
+        // When nginx runs short, it closes the connections that it has not read yet. So no fixed number of them fills it.
+        let is_full = || {
+            for _ in 0..CLIENTS_PER_STEP {
+                let request: &[u8] = if clients.len() < 4 { b"GET / HTTP/1.0\r\n\r\n" } else { b"GET /" };
+                clients.push(self.send(request));
+            }
+            !self.answers()
+        };
+        wait_until("it is full", is_full, String::new);
+        (backend, clients)
+    }
+
+    fn send(&self, request: &[u8]) -> TcpStream {
+        let connect = || TcpStream::connect("127.0.0.1:80").expect("the kernel accepts it");
+        let mut client = self.hosts.inside(HOST, connect);
+        // nginx may have closed it already.
+        let _ = client.write_all(request);
+        client
+    }
+
+    fn answers(&self) -> bool {
+        self.passes("curl -fs --noproxy '*' http://127.0.0.1/haproxy-health")
     }
 }
 
 fn assert_check_fails_only_if_broken(test: &str, proxy: &Proxy) {
     let Some(site) = Site::new(test, proxy) else { return };
-    let answers = || site.passes("curl -fs --noproxy '*' http://127.0.0.1/haproxy-health");
-    wait_until("the load balancer answers", answers, String::new);
+    wait_until("the load balancer answers", || site.answers(), String::new);
     wait_until("the check passes", || site.passes(&site.check), String::new);
 
     let connections = site.fill();
-    wait_until("it is full", || !answers(), String::new);
     wait_until("the check passes while it is full", || site.passes(&site.check), String::new);
-    assert!(!answers(), "it is no longer full");
+    assert!(!site.answers(), "it is no longer full");
     drop(connections);
 
     let (name, _) = proxy.start.split_once(' ').expect("it has arguments");
