@@ -14,6 +14,7 @@ pub mod job;
 mod name;
 pub mod provider;
 pub mod retirement;
+pub mod sites;
 mod tag;
 pub mod testing;
 pub mod twin;
