@@ -39,7 +39,7 @@ pub use self::values::{FUNCTIONS, Lookup, Values, cleaned, reads_values};
 
 pub use self::fault::{Cause, Fault, Suspect};
 pub use self::filters::quoting::shell_word;
-pub use self::lists::lists;
+pub use self::lists::{list_function, lists};
 pub use minijinja::{Value, context, value};
 
 use self::header::Header;
@@ -137,6 +137,12 @@ impl Template {
         let (name, line) =
             variables.find(|(name, _)| needed.contains(name) && !known.contains(name.as_str()))?;
         Some(Fault::about(Cause::Undefined, *line, name, "is not defined"))
+    }
+
+    /// Whether it uses one of these variables or functions, in any branch.
+    pub fn needs_any(&self, names: &[&str]) -> bool {
+        let needed = self.environment.get_template(NAME).expect("it was added").undeclared_variables(false);
+        names.iter().any(|name| needed.contains(*name))
     }
 
     /// Filters and tests that do not exist, in any branch.

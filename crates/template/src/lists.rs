@@ -19,6 +19,13 @@ pub fn recorded_lists(known: BTreeMap<String, Vec<Value>>, other: Vec<Value>, re
     Value::from_object(Lists { known, spellings, other: other.into(), reads })
 }
 
+/// Makes a function from a name to a list of texts. An `Err` is the template's fault, whatever its other values are.
+pub fn list_function(list: impl Fn(&str) -> Result<Vec<String>, String> + Send + Sync + 'static) -> Value {
+    Value::from_function(move |name: &str| {
+        list(name).map(Value::from).map_err(|why| Error::new(ErrorKind::MissingArgument, why))
+    })
+}
+
 /// Whether a dictionary of [`lists`] has this name; `None` if it is another value. The engine would find every name.
 pub(crate) fn has(lists: &Value, name: &Value) -> Option<bool> {
     let lists = lists.downcast_object_ref::<Lists>()?;

@@ -3,11 +3,11 @@
 //! A key may be computed, so only a render shows which ones a template needs. The caller renders, fetches what was missing, and
 //! renders again.
 
+use crate::Template;
 use crate::containers::locked;
 use crate::fault::Suspect;
 use crate::limits::WARNINGS;
 use crate::run::Run;
-use crate::{NAME, Template};
 use minijinja::value::Kwargs;
 use minijinja::{Error, ErrorKind, State, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -243,8 +243,7 @@ fn default(rest: &[Value]) -> Result<Option<Value>, Error> {
 
 /// Whether a template uses one of the functions, in any branch.
 pub fn reads_values(template: &Template) -> bool {
-    let needed = template.environment.get_template(NAME).expect("it was added").undeclared_variables(false);
-    FUNCTIONS.iter().any(|name| needed.contains(*name))
+    template.needs_any(&FUNCTIONS)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! What files get beyond their [`Chosen`] members: the leaders of duties, instances in every state, values, and listeners with TLS.
 
+use super::mirrored::Mirrored;
 use super::revision::Revision;
 use super::selector::{Choice, Chosen};
 use super::{Contents, Form, prometheus, record, template};
@@ -25,6 +26,8 @@ pub struct Extras {
     pub values: Option<Arc<Values>>,
     /// Whether its messages go to people who may not read them.
     pub hides_values: bool,
+    /// The files in this host's mirrored directories.
+    pub mirrored: Mirrored,
     /// Set if the file's entry has `loaded`.
     pub revision: Option<Revision>,
     /// The services that the template has read.
@@ -102,6 +105,7 @@ impl Extras {
             https: self.https.clone(),
             values: self.values.clone(),
             hides_values: self.hides_values,
+            mirrored: self.mirrored.clone(),
             revision: self.revision,
             reads: Arc::default(),
         }

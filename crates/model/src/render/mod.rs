@@ -11,6 +11,7 @@ pub mod instances;
 pub mod keep_last;
 pub mod members;
 pub mod mentions;
+pub mod mirrored;
 pub mod prometheus;
 pub mod record;
 pub mod revision;

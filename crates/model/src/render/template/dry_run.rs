@@ -6,6 +6,7 @@ use super::entries::member;
 use super::{KEYS, List, Scope, Template, VARIABLES, values};
 use crate::host::Host;
 use crate::limits::TEMPLATE_STEPS;
+use crate::render::mirrored::Mirrored;
 use crate::render::record::set_identity;
 use crate::render::revision::{self, Revision};
 use std::collections::BTreeSet;
@@ -84,7 +85,13 @@ pub fn unused_revision(template: &Template) -> Option<String> {
 fn made_up_scope(lookups: &Arc<Values>) -> Scope<'static> {
     // The entry may name a service, and then its members are instances.
     let (me, both) = (made_up(1, false), vec![made_up(1, true), made_up(2, true)]);
-    Scope { me, unknown: both, functions: lookups.functions(), ..Scope::default() }
+    Scope {
+        me,
+        unknown: both,
+        functions: lookups.functions(),
+        mirrored: Mirrored::MadeUp,
+        ..Scope::default()
+    }
 }
 
 fn made_up_values(scope: &Scope<'_>) -> Value {

@@ -13,6 +13,7 @@ pub use villein_template::shell_word;
 use self::entries::{seen, with_health};
 use super::Contents;
 use super::extras::{AnyInstance, Extras};
+use super::mirrored::{self, Mirrored};
 use super::record::identity;
 use super::revision::{self, Revision};
 use crate::host::Host;
@@ -28,7 +29,7 @@ use villein_template::{
 };
 
 /// Variables of a template.
-const VARIABLES: [&str; 10] = [
+const VARIABLES: [&str; 11] = [
     "members",
     "services",
     "all_services",
@@ -39,6 +40,7 @@ const VARIABLES: [&str; 10] = [
     revision::VARIABLE,
     FUNCTIONS[0],
     FUNCTIONS[1],
+    mirrored::FUNCTION,
 ];
 
 pub(super) const ALL_INSTANCES: &str = "all_instances";
@@ -58,6 +60,7 @@ pub struct Template {
     pub text: String,
     compiled: Arc<Result<villein_template::Template, Fault>>,
     reads_values: bool,
+    reads_mirrors: bool,
 }
 
 impl Template {
@@ -65,7 +68,14 @@ impl Template {
     pub fn new(name: &str, text: &str) -> Template {
         let compiled = villein_template::Template::compile(text);
         let reads_values = text.contains("kv") && compiled.as_ref().is_ok_and(villein_template::reads_values);
-        Template { name: name.to_owned(), text: text.to_owned(), compiled: Arc::new(compiled), reads_values }
+        let reads_mirrors = compiled.as_ref().is_ok_and(|compiled| compiled.needs_any(&mirrored::READERS));
+        Template {
+            name: name.to_owned(),
+            text: text.to_owned(),
+            compiled: Arc::new(compiled),
+            reads_values,
+            reads_mirrors,
+        }
     }
 
     /// Reads the contents of the file at `path`: UTF-8, or UTF-16 with a byte-order mark.
@@ -87,6 +97,11 @@ impl Template {
     /// Whether it reads values of the store, in any branch.
     pub fn reads_values(&self) -> bool {
         self.reads_values
+    }
+
+    /// Whether it reads the names in a mirrored directory, in any branch.
+    pub fn reads_mirrors(&self) -> bool {
+        self.reads_mirrors
     }
 
     /// Whether it may list any service.
@@ -226,6 +241,7 @@ struct Scope<'a> {
     functions: [Value; 2],
     /// The table in which they look keys up.
     table: Option<Arc<Values>>,
+    mirrored: Mirrored,
     revision: Option<Revision>,
     reads: Arc<Reads>,
 }
@@ -246,6 +262,7 @@ impl<'a> Scope<'a> {
             unknown: Vec::new(),
             functions: extras.values.as_ref().map_or_default(Values::functions),
             table: extras.values.clone(),
+            mirrored: extras.mirrored.clone(),
             revision: extras.revision,
             reads: extras.reads.clone(),
         }
@@ -279,9 +296,10 @@ fn values(hosts: Vec<Seen<'_>>, scope: &Scope<'_>) -> Value {
         [services, all].map(|known| recorded_lists(known, scope.unknown.clone(), scope.reads.clone()));
     let leaders = villein_template::lists(scope.leaders.clone(), scope.unknown.clone());
     let [kv, kv_tree] = scope.functions.clone();
+    let mirrored = scope.mirrored.function();
     let revision =
         scope.revision.map_or_else(|| revision::CONSTANT.to_owned(), |revision| revision.to_string());
-    let all = context! { members => Value::from(members), services, all_services, all_instances, leaders, kv, kv_tree, revision, self => scope.me, ansible_managed => "Ansible managed" };
+    let all = context! { members => Value::from(members), services, all_services, all_instances, leaders, kv, kv_tree, mirrored, revision, self => scope.me, ansible_managed => "Ansible managed" };
     recorded_variables(all, scope.reads.clone())
 }
 
