@@ -178,6 +178,9 @@ pub(crate) const LONELY_JOIN: Duration = Duration::from_mins(5);
 /// Groups of files that are written at the same time. Each has one operation waiting at the host, which refuses too many.
 pub const FILE_ROUNDS: usize = 64;
 
+/// Files of one mirrored directory. A start and a reload read each of them in turn.
+pub(crate) const MIRRORED_FILES: usize = 1000;
+
 /// Interval between checks for deleted files. Whoever has deleted one by mistake notices within a minute.
 pub(crate) const FILE_LOOK: Duration = Duration::from_secs(45);
 

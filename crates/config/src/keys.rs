@@ -246,7 +246,7 @@ record! {
     /// Generated file, as it is written in the configuration.
     RawFile:
     "Files": {
-        /// File to generate
+        /// File to generate, or the directory for a prefix
         path: Path {},
         /// Built-in format: hosts, prometheus, ansible or json; omit it when using a template
         format: Text {},
@@ -279,6 +279,8 @@ record! {
         keep_last: Flag { default: "false" } needs TEMPLATE,
         /// Key of the store whose value is the whole file; an alternative to format and template
         key: Text {},
+        /// Prefix of the store whose keys become the files of the directory `path`; an alternative to key
+        prefix: Text {},
         /// User who owns the file, by name or number
         owner: Text {},
         /// Group of the file, by name or number; it may read the file unless mode says otherwise

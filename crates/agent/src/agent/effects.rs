@@ -145,6 +145,7 @@ impl Agent {
         match client {
             KvClient::Api(id) => self.respond(id, Response::Kv(answer), out),
             KvClient::Files(scope) => self.send(files::Input::Value(&scope, answer.outcome), out),
+            KvClient::Mirror(path) => self.send(files::Input::Confirmed(&path, answer.outcome), out),
             KvClient::Preview(scope) => self.answer_preview(Answer::Value(&scope, answer.outcome), out),
             KvClient::Recheck => unreachable!("the store feature keeps that answer"),
         }

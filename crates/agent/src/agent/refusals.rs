@@ -29,7 +29,7 @@ impl Agent {
     pub fn templates(&self) -> impl Iterator<Item = &Path> {
         self.settings.dynamic.files.iter().filter_map(|rule| match &rule.source {
             Source::Template(path) => Some(&**path),
-            Source::Format(_) | Source::Key(_) => None,
+            Source::Format(_) | Source::Key(_) | Source::Prefix(_) => None,
         })
     }
 

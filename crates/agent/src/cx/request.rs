@@ -5,6 +5,7 @@
 
 use super::Cx;
 use super::announced_prefixes::AnnouncedPrefixes;
+use std::path::PathBuf;
 use std::sync::Arc;
 use villein_core::io::StreamId;
 use villein_core::store::kv;
@@ -72,6 +73,8 @@ pub(crate) enum KvClient {
     Api(RequestId),
     /// The generated files that read this scope.
     Files(kv::Scope),
+    /// The entry that mirrors a prefix into this directory, which asks whether keys are gone.
+    Mirror(PathBuf),
     /// The preview of a generated file, which reads this scope once.
     Preview(kv::Scope),
     /// The store feature itself, which reads encrypted values again that did not verify.
@@ -134,6 +137,13 @@ impl KvAsk {
     pub(crate) fn of_ciphertext(scope: kv::Scope) -> Box<KvAsk> {
         let read = kv::Read { query: kv::Query::Get(scope.clone()), is_stale: false };
         Box::new(KvAsk { request: kv::Request::Read(read, None), ..*KvAsk::of_files(scope, None) })
+    }
+
+    /// A read of the keys below a prefix without their values, which needs a quorum.
+    pub(crate) fn of_names(prefix: Text) -> Box<KvAsk> {
+        let query = kv::Query::Names { prefix: prefix.clone(), separator: "/".into() };
+        let request = kv::Request::Read(kv::Read { query, is_stale: false }, None);
+        Box::new(KvAsk { request, ..*KvAsk::of_files(kv::Scope::Tree(prefix), None) })
     }
 
     /// A read for generated files, which verify encrypted values themselves, because they store them.

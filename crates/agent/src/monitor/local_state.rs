@@ -47,7 +47,7 @@ impl LocalState {
 
     /// Asks the driver whether the generated files can be written.
     fn check_writable(&mut self, cx: &mut Cx<'_>) {
-        let files = cx.settings.dynamic.files.iter();
+        let files = cx.settings.dynamic.files.iter().filter(|file| !file.is_mirror());
         let paths: Vec<Vec<u8>> =
             files.map(|file| file.plan.path.as_os_str().as_encoded_bytes().to_vec()).collect();
         if paths.is_empty() {

@@ -58,6 +58,8 @@ pub enum Source {
     Template(PathBuf),
     /// The value of this key, byte for byte.
     Key(Text),
+    /// The entry is a directory, with one file for each key below this prefix, which ends with a slash.
+    Prefix(Text),
 }
 
 /// How a program is asked for the revision that it runs.
@@ -97,6 +99,38 @@ impl FileRule {
             spec: RawFile { mode, owner, group, ..self.spec.clone() },
             plan: Plan { mode: other.plan.mode, ..self.plan.clone() },
             ownership: other.ownership.clone(),
+            ..self.clone()
+        }
+    }
+
+    /// The prefix that it mirrors into a directory.
+    pub fn prefix(&self) -> Option<&Text> {
+        if let Source::Prefix(prefix) = &self.source { Some(prefix) } else { None }
+    }
+
+    pub fn is_mirror(&self) -> bool {
+        self.prefix().is_some()
+    }
+
+    /// The entry that stands for one file of its directory.
+    ///
+    /// # Panics
+    ///
+    /// If it is no mirror.
+    #[must_use]
+    pub fn mirrored_file(&self, name: &str) -> FileRule {
+        let prefix = self.prefix().expect("the entry is a mirror");
+        let key = Text::from(&[prefix.as_bytes(), name.as_bytes()].concat()[..]);
+        let path = self.plan.path.join(name);
+        FileRule {
+            spec: RawFile {
+                path: Some(path.clone()),
+                key: Some(key.clone()),
+                prefix: None,
+                ..self.spec.clone()
+            },
+            plan: Plan { path, ..self.plan.clone() },
+            source: Source::Key(key),
             ..self.clone()
         }
     }
@@ -253,6 +287,9 @@ fn revision_source(text: &Text, source: &Source) -> Result<RevisionSource, Diagn
 }
 
 fn source(spec: &RawFile) -> Result<Source, Diagnostic> {
+    if let Some(prefix) = &spec.prefix {
+        return of_prefix(prefix, spec);
+    }
     if let Some(key) = &spec.key {
         return of_key(key, spec);
     }
@@ -268,7 +305,10 @@ fn source(spec: &RawFile) -> Result<Source, Diagnostic> {
         (None, None) => {
             return Err(Diagnostic::missing(
                 "format",
-                format!("is missing: use one of {}, or set 'template' or 'key'", FORMATS.join(", ")),
+                format!(
+                    "is missing: use one of {}, or set 'template', 'key' or 'prefix'",
+                    FORMATS.join(", ")
+                ),
             ));
         }
         (Some("prometheus"), None) if spec.service.is_some() && spec.port.is_none() => {
@@ -287,6 +327,35 @@ fn source(spec: &RawFile) -> Result<Source, Diagnostic> {
 }
 
 fn of_key(key: &Text, spec: &RawFile) -> Result<Source, Diagnostic> {
+    if let Some(other) = setting_for_members(spec) {
+        return Err(Diagnostic::fatal(
+            other,
+            "conflicts with 'key', whose value is the whole file: remove one of them",
+        ));
+    }
+    match key.strip_prefix(b"/").unwrap_or(key) {
+        [] => Err(Diagnostic::fatal("key", "must name a key of the store")),
+        key => Ok(Source::Key(key.into())),
+    }
+}
+
+fn of_prefix(prefix: &Text, spec: &RawFile) -> Result<Source, Diagnostic> {
+    let of_one_file = [("key", spec.key.is_some()), ("in_place", spec.in_place == Some(true))];
+    let of_one_file = of_one_file.into_iter().find_map(|(key, is_set)| is_set.then_some(key));
+    if let Some(other) = of_one_file.or_else(|| setting_for_members(spec)) {
+        return Err(Diagnostic::fatal(
+            other,
+            "conflicts with 'prefix', whose keys are whole files: remove one of them",
+        ));
+    }
+    match prefix.to_string().trim_matches('/') {
+        "" => Err(Diagnostic::fatal("prefix", "must name a prefix of the store, such as \"tls/\"")),
+        name => Ok(Source::Prefix(format!("{name}/").into())),
+    }
+}
+
+/// The first setting that only a format or a template can use.
+fn setting_for_members(spec: &RawFile) -> Option<&'static str> {
     let others = [
         ("format", spec.format.is_some()),
         ("template", spec.template.is_some()),
@@ -300,16 +369,7 @@ fn of_key(key: &Text, spec: &RawFile) -> Result<Source, Diagnostic> {
         ("keep_last", spec.keep_last == Some(true)),
         ("probe_backends", spec.probe_backends == Some(true)),
     ];
-    if let Some((other, _)) = others.into_iter().find(|(_, is_set)| *is_set) {
-        return Err(Diagnostic::fatal(
-            other,
-            "conflicts with 'key', whose value is the whole file: remove one of them",
-        ));
-    }
-    match key.strip_prefix(b"/").unwrap_or(key) {
-        [] => Err(Diagnostic::fatal("key", "must name a key of the store")),
-        key => Ok(Source::Key(key.into())),
-    }
+    others.into_iter().find_map(|(key, is_set)| is_set.then_some(key))
 }
 
 /// The built-in format with this name.
@@ -363,7 +423,9 @@ fn chosen(spec: &RawFile, source: &Source) -> MemberFilter {
     let status = match spec.status.as_deref() {
         None | Some(b"") => match source {
             Source::Format(form) => form.usual_status().into(),
-            Source::Template(_) | Source::Key(_) => Form::Template(Template::default()).usual_status().into(),
+            Source::Template(_) | Source::Key(_) | Source::Prefix(_) => {
+                Form::Template(Template::default()).usual_status().into()
+            }
         },
         Some(status) if status == ANY.as_bytes() => Text::default(),
         Some(status) => status.into(),
@@ -436,6 +498,24 @@ mod tests {
             assert!(found.contains(expected), "{text}: {found}");
         }
         assert!(parse(&entry("true")).is_err_and(|error| error.reason.starts_with("needs a 'template'")));
+    }
+
+    #[test]
+    fn prefix_ends_with_a_slash_and_excludes_other_sources() {
+        let mirror = |prefix: &str| RawFile { format: None, prefix: Some(prefix.into()), ..hosts() };
+        for prefix in ["tls", "tls/", "/tls/"] {
+            let rule = parse(&mirror(prefix)).expect(prefix).mirrored_file("a");
+            assert_eq!((rule.source, rule.plan.path), (Source::Key("tls/a".into()), "/etc/hosts/a".into()));
+        }
+        for (spec, key) in [
+            (mirror("/"), "prefix"),
+            (RawFile { key: Some("a".into()), ..mirror("tls") }, "key"),
+            (RawFile { template: Some("/t".into()), ..mirror("tls") }, "template"),
+            (RawFile { in_place: Some(true), ..mirror("tls") }, "in_place"),
+            (RawFile { loaded: Some("true".into()), ..mirror("tls") }, "loaded"),
+        ] {
+            assert_eq!(parse(&spec).expect_err(key).key, key);
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ const PUBLIC: &str = "
     dns_addr dns_domain lease_voters run_dir exec.allow exec.user log_level log_format syslog_facility statsd_addr
     statsite_addr record consul_addr consul_datacenter docker catalog_socket join_token_file store_id accept_warnings
     files.path files.format files.template files.service files.tags files.name files.status files.domain files.mode
-    files.check files.reload files.loaded files.key files.owner files.group
+    files.check files.reload files.loaded files.key files.prefix files.owner files.group
     checks.name checks.command checks.check
     services.name services.tags services.check services.id services.address services.statuses
     services.checks.check services.checks.name services.checks.id services.checks.statuses services.checks.tls_server_name

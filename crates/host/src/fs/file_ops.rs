@@ -4,17 +4,20 @@ use super::atomic_write::{self, Known, Unsaved};
 use super::files::{
     check_distinct, exchange, open_regular, path_error, read_opened, read_whole, remove, save,
 };
-use super::path::Entry;
+use super::path::{Dir, Entry, existing};
 use super::{sidecar, single_mounts};
 use crate::limits;
 use rustix::fs::OFlags;
-use std::fs::TryLockError;
+use std::fs::{Permissions, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::Path;
 use villein_agent::features::files::update::sidecars::is_sidecar;
 use villein_agent::io::{Overwrite, Tail};
 use villein_model::io::FileOp;
+
+/// Mode of a new directory. Its files have modes of their own.
+const DIRECTORY_MODE: u32 = 0o755;
 
 /// Does something with a file that other programs read. Returns the contents of a file that was read, if it exists, or
 /// that somebody else has changed, so that it was not replaced.
@@ -42,8 +45,30 @@ pub fn work_on(path: &Path, op: FileOp<'_>) -> Result<Option<Vec<u8>>, String> {
             return Ok(found);
         }
         FileOp::ReadLocked => return read_locked(path),
+        FileOp::Directory { creates } => {
+            let found = existing(Dir::open(path)).map_err(|error| path_error("open", path, &error))?;
+            if found.is_none() && creates {
+                create_directory(path).map_err(|error| path_error("mkdir", path, &error))?;
+            }
+            return Ok(found.map(|_| Vec::new()));
+        }
     }
     Ok(None)
+}
+
+/// Creates a directory and its missing parents. The umask must not keep the owners of its files out.
+fn create_directory(path: &Path) -> io::Result<()> {
+    if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty())
+        && existing(Dir::open(parent))?.is_none()
+    {
+        create_directory(parent)?;
+    }
+
+    let created = Dir::create_all(path, DIRECTORY_MODE)?;
+    created.reopen()?.set_permissions(Permissions::from_mode(DIRECTORY_MODE))?;
+    // Some file systems cannot sync a directory.
+    let _ = created.sync_parent();
+    Ok(())
 }
 
 /// Like [`FileOp::Replace`], but through the file's present inode.

@@ -6,7 +6,7 @@
 pub use super::file_ops::work_on;
 use crate::fs::atomic_write::{Known, PRIVATE, Unsaved, replace};
 pub use crate::fs::config_dir::Listing;
-use crate::fs::path::{Entry, existing, remove_file};
+use crate::fs::path::{Dir, Entry, existing, remove_file};
 use crate::limits;
 use nix::errno::Errno;
 use rustix::fs::OFlags;
@@ -153,6 +153,13 @@ pub fn check_savable(path: &Path) -> Result<(), String> {
         None => target.dir().check_writable(),
     };
     Entry::target(path).and_then(check).map_err(|error| path_error("open", path, &error))
+}
+
+/// Checks whether files can be created in a directory, or in the nearest one above it if it is missing.
+pub(crate) fn check_directory(path: &Path) -> Result<(), String> {
+    let ancestors = path.ancestors().map(|dir| if dir.as_os_str().is_empty() { Path::new(".") } else { dir });
+    let nearest = ancestors.map(|dir| existing(Dir::open(dir))).find_map(Result::transpose);
+    nearest.map_or(Ok(()), |dir| dir?.check_writable()).map_err(|error| path_error("open", path, &error))
 }
 
 /// Like [`check_savable`], but does not open a file whose permissions suffice. Programs that watch it would take that

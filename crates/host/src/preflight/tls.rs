@@ -7,7 +7,12 @@ use villein_config::File;
 use villein_config::diagnostic::{Diagnostic, Severity};
 
 pub(super) fn diagnose(config: &File) -> Vec<Diagnostic> {
-    let is_generated = |path: &PathBuf| config.files.iter().any(|file| file.path.as_ref() == Some(path));
+    let is_generated = |path: &PathBuf| {
+        config.files.iter().any(|file| {
+            let own = if file.prefix.is_some() { path.parent() } else { Some(path.as_path()) };
+            own.is_some() && file.path.as_deref() == own
+        })
+    };
 
     let mut all = Vec::new();
     for (index, entry) in config.tls.iter().enumerate() {

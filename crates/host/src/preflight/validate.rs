@@ -143,7 +143,11 @@ impl Diagnostics {
             let dir =
                 path.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.is_dir() && !dir.is_symlink());
             let missing = dir.map(|dir| format!("directory {} does not exist", dir.display()));
-            let why = missing.map_or_else(|| files::check_savable(path), Err);
+            let why = if file.files[index].prefix.is_some() {
+                files::check_directory(path)
+            } else {
+                missing.map_or_else(|| files::check_savable(path), Err)
+            };
 
             // An error stops `systemctl reload`, and a service's user must not be able to block the revocation of a token.
             let severity = if is_below_other_user(path) { Severity::Warning } else { Severity::Error };
@@ -154,6 +158,9 @@ impl Diagnostics {
 
     /// Fills each template in with members that are made up.
     fn check_templates(&mut self, file: &File) {
+        let mirrors = file.files.iter().filter(|spec| spec.prefix.is_some());
+        let mirrored: Vec<_> = mirrors.filter_map(|spec| spec.path.as_deref()).collect();
+
         for (index, spec) in file.files.iter().enumerate() {
             let Some(path) = &spec.template else { continue };
             let about =
@@ -168,6 +175,9 @@ impl Diagnostics {
                 self.settings
                     .extend(template::unused_revision(template).map(|why| about(Severity::Warning, why)));
             }
+            let unmirrored =
+                read.as_ref().ok().and_then(|one| template::unmirrored_directory(one, &mirrored));
+            self.settings.extend(unmirrored.map(|why| about(Severity::Warning, why)));
             match read.and_then(|template| template::review(&template)) {
                 Ok(lints) => self.settings.extend(lints.into_iter().map(|why| about(Severity::Warning, why))),
                 Err(why) => self.settings.push(about(Severity::Error, why)),

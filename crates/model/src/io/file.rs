@@ -37,6 +37,11 @@ pub enum FileOp<'a> {
     Peek,
     /// Find out whether every user can read the file. The answer is empty contents if so, and otherwise none.
     TestPublic,
+    /// Find out whether there is a directory. The answer is empty contents if there was one, and otherwise none.
+    Directory {
+        /// Whether a missing one is created, with its parents. Every user may enter those.
+        creates: bool,
+    },
 }
 
 /// [`FileOp`] with bytes of its own, from the agent's outbox to the thread that performs it.
@@ -61,6 +66,7 @@ impl OwnedFileOp {
             FileOp::Take => Owned::Plain(FileOp::Take),
             FileOp::Peek => Owned::Plain(FileOp::Peek),
             FileOp::TestPublic => Owned::Plain(FileOp::TestPublic),
+            FileOp::Directory { creates } => Owned::Plain(FileOp::Directory { creates }),
             FileOp::ReadLocked => Owned::Plain(FileOp::ReadLocked),
             FileOp::Keep(bytes) => Owned::Keep(own(bytes)),
             FileOp::Replace { old, new, mode } => Owned::Replace { old: old.map(own), new: own(new), mode },

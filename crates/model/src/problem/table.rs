@@ -321,7 +321,7 @@ problems! {
         /// A template reads a service that no host offers, and a service that it does not read has a similar name.
         FileServiceMisspelled = "file-service-misspelled": Warning, FILE, FileContents, [misspelled_service],
             maintenance: OfSources, has_own_alert: true;
-        /// A template skips a key whose value is invalid.
+        /// A template skips a key whose value is invalid, or a [mirrored directory](generated-files.md#mirrored-directories) skips a key for its name or its check.
         FileInvalidValue = "file-invalid-value": Warning, FILE, File, [invalid_value];
         /// A generated file has waited 20 s for its disk, for its check or reload command, or for its program to load it.
         FileSlow = "file-slow": Warning, FILE, File, [hung_disk, slow_file_command, slow_program];
@@ -334,7 +334,7 @@ problems! {
         /// A file with `probe_backends` lists a backend at port 3306, so MySQL may [ban the host](services.md#mysql-and-mariadb).
         BackendMayBan = "backend-may-ban": Warning, FILE, File, [probed_mysql], has_own_alert: true;
         /// A name or tag of a member does not fit the format of a generated file, or somebody has edited the file.
-        FileContents = "file-contents": Warning, FILE, FileContents, [file_warning, edited_file], has_own_alert: true;
+        FileContents = "file-contents": Warning, FILE, FileContents, [file_warning, edited_file, empty_prefix], has_own_alert: true;
     }
     "Duties" {
         /// No host runs a duty. This is only a warning for the seconds in which the duty awaits its first leader, or freshly booted

@@ -3,7 +3,7 @@
 use super::isolated::{self, IsolatedAgent};
 use super::twins;
 use villein_agent::features::duties::standbys;
-use villein_agent::features::files::{verdicts, wanted_services};
+use villein_agent::features::files::{mirror_records, verdicts, wanted_services};
 use villein_agent::features::handlers::events_file;
 use villein_agent::io::Input;
 use villein_agent::monitor::refused;
@@ -35,6 +35,8 @@ pub fn events(bytes: &[u8]) {
     assert_eq!(wanted.as_deref().and_then(wanted_services::rewrite), wanted);
     let verdicts = verdicts::rewrite(&[b"villein file-verdicts 1\n", bytes].concat());
     assert_eq!(verdicts.as_deref().and_then(verdicts::rewrite), verdicts);
+    let mirrors = mirror_records::rewrite(bytes);
+    assert_eq!(mirrors.as_deref().and_then(mirror_records::rewrite), mirrors);
     let refused = refused::rewrite(&[b"villein refused 1\n", bytes].concat());
     assert_eq!(refused.as_deref().and_then(refused::rewrite), refused);
     marker::verify_round_trip(bytes);

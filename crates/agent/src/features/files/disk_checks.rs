@@ -126,7 +126,7 @@ impl DiskChecks {
 }
 
 fn is_checked(file: &GeneratedFile) -> bool {
-    file.rule.has_program() && file.rule.plan.check.is_some()
+    file.rule.has_program() && file.rule.plan.check.is_some() && !file.rule.is_mirror()
 }
 
 fn find<'a>(groups: &'a mut Groups, path: &Path) -> Option<&'a mut GeneratedFile> {

@@ -3,8 +3,10 @@
 mod disk;
 pub(super) mod draft;
 mod making;
+mod mirroring;
 mod pending;
 
+pub(super) use self::mirroring::MirrorSummary;
 pub(super) use self::pending::Rendering;
 
 use self::disk::Disk;
@@ -16,7 +18,9 @@ use super::causes::Causes;
 use super::dependencies::Dependencies;
 use super::loaded::Loaded;
 use super::lookups::{Lack, Lookups};
-use super::report::{Blocker, FileReport, FileState, HoldReason, summary};
+use super::mirror::Mirror;
+use super::mirror::listings::Listed;
+use super::report::{Blocker, Extent, FileReport, FileState, HoldReason};
 use super::schedule::Urgency;
 use super::update::{Change, FileOutcome};
 use super::wanted_services::ServiceLookups;
@@ -29,6 +33,7 @@ use villein_config::entry::file::{FileRule, Source};
 use villein_core::gotext;
 use villein_core::member::Member;
 use villein_core::note::Level;
+use villein_core::store::kv::Scope;
 use villein_core::time::Duration;
 use villein_model::contact::StaleReason;
 use villein_model::host::Distances;
@@ -59,6 +64,10 @@ pub(super) struct GeneratedFile {
     lack: Option<Lack>,
     /// Set if it has values of the store.
     pub(super) lookups: Option<Lookups>,
+    /// Set if it is a mirrored directory.
+    pub(super) mirror: Option<Box<Mirror>>,
+    /// The mirrored files that its template lists.
+    pub(super) listed: Listed,
     /// Warnings about the contents that were rendered last.
     warnings: Arc<BTreeSet<String>>,
     /// Number of members in the contents that were made last, and their distances there.
@@ -114,8 +123,14 @@ enum Progress {
 
 impl GeneratedFile {
     pub(super) fn new(rule: FileRule, lost: Arc<Lost>) -> GeneratedFile {
-        let lookups = if let Source::Key(key) = &rule.source { Some(Lookups::of_key(key)) } else { None };
+        let lookups = match &rule.source {
+            Source::Key(key) => Some(Lookups::of_scope(Scope::Key(key.clone()))),
+            Source::Prefix(prefix) => Some(Lookups::of_scope(Scope::Tree(prefix.clone()))),
+            Source::Format(_) | Source::Template(_) => None,
+        };
         GeneratedFile {
+            mirror: Mirror::of(&rule),
+            listed: Listed::default(),
             rule,
             lost,
             basis: Basis::Present,
@@ -189,7 +204,7 @@ impl GeneratedFile {
         let has_news = std::mem::take(&mut self.has_news);
         let is_affected = match &self.dependencies {
             Some(known) => has_news || known.has_other_leaders(cx),
-            None => !matches!(self.rule.source, Source::Key(_)),
+            None => !matches!(self.rule.source, Source::Key(_) | Source::Prefix(_)),
         };
 
         if is_affected {
@@ -290,7 +305,7 @@ impl GeneratedFile {
                     self.selects(&own, cx.services) || self.loaded.may_have(&own)
                 }
                 Source::Format(_) => self.rule.choice.service().is_some(),
-                Source::Key(_) => false,
+                Source::Key(_) | Source::Prefix(_) => false,
             }
     }
 
@@ -310,7 +325,7 @@ impl GeneratedFile {
         let Some(now) = now else { return true };
         match &self.rule.source {
             Source::Format(Form::Hosts { .. }) => !hosts::has_block(now),
-            Source::Format(_) | Source::Key(_) => false,
+            Source::Format(_) | Source::Key(_) | Source::Prefix(_) => false,
             Source::Template(_) => {
                 let shows_distances =
                     self.template.as_ref().is_some_and(|template| template.text.contains("rtt_ms"));
@@ -351,8 +366,12 @@ impl GeneratedFile {
 
     /// Tells what has become of the file. After a failure it is tried again after a pause.
     pub(super) fn end(&mut self, end: FileOutcome, pause: Duration, cx: &mut Cx<'_>) {
-        let (name, members) =
-            (self.shown(), (!matches!(self.rule.source, Source::Key(_))).then_some(self.members));
+        let name = self.shown();
+        let extent = if matches!(self.rule.source, Source::Key(_)) {
+            Extent::Key
+        } else {
+            Extent::Members(self.members)
+        };
         // An attempt that was left out has the fault of the last one.
         let rejection_pause = self.rejection_pause(cx.clock.now);
         let was_tried = end.fault.is_some() || end.change.is_ok() || rejection_pause.is_none();
@@ -364,7 +383,7 @@ impl GeneratedFile {
             Ok(change) => {
                 let causes = std::mem::take(&mut self.rendered_causes);
                 if change == Change::Written {
-                    let text = format!("file {name} written with {}{causes}", summary(members));
+                    let text = format!("file {name} written with {extent}{causes}");
                     cx.log(Level::Info, "agent", &text);
                     self.written = Some(cx.clock);
                     self.disk.check_failure = None;
@@ -384,7 +403,7 @@ impl GeneratedFile {
                 if self.progress == Progress::Rendered {
                     self.progress = Progress::Loaded;
                 }
-                self.report.state = Some(FileState::Current { members, written: self.written });
+                self.report.state = Some(FileState::Current { extent, written: self.written });
             }
             Err(_) if self.lack.is_some() => {
                 if let Some(Lack::Lasting(reason)) = self.lack {
@@ -406,12 +425,18 @@ impl GeneratedFile {
                         &format!("cannot update file {name}: {why}; retrying in {again}"),
                     );
                 }
-                let since = self.report.failure.take().map_or(cx.clock.now, |(since, _)| since);
-                self.report.failure = Some((since, why.clone()));
-                self.report.state = Some(FileState::Failed { at: cx.clock, why: why.clone() });
-                (self.held_for, self.fault) = (None, Some(why));
+                self.fail(why, cx);
             }
         }
+    }
+
+    /// `why` is escaped.
+    fn fail(&mut self, why: String, cx: &Cx<'_>) {
+        let since = self.report.failure.take().map_or(cx.clock.now, |(since, _)| since);
+        self.report.failure = Some((since, why.clone()));
+        self.report.state = Some(FileState::Failed { at: cx.clock, why: why.clone() });
+        self.held_for = None;
+        self.fault = Some(why);
     }
 
     /// Whether the file routes traffic, and this member may be among its targets, now or still.

@@ -4,6 +4,7 @@
 
 mod driver;
 mod ending;
+mod mirroring;
 mod rendering;
 
 pub(crate) use self::driver::Arrival;
@@ -11,10 +12,11 @@ pub(crate) use self::driver::Arrival;
 use self::driver::Running;
 use super::file::GeneratedFile;
 use super::manifest::Manifest;
+use super::mirror::listings::Directories;
 use super::report::{FileState, HoldReason, Wait};
 use super::schedule::{Schedule, Urgency};
 
-use super::update::{ProcessView, Program, Purpose, Revisions, Target, Task};
+use super::update::{Part, ProcessView, Program, Purpose, Revisions, Target, Task};
 use super::verdicts::Sighting;
 use crate::cx::Cx;
 use crate::limits::FILE_LOOK;
@@ -41,6 +43,8 @@ pub(super) struct Group {
     pub(super) program: Program,
     /// The paths of its entries. That a program has read other files says nothing about these.
     paths: BTreeSet<PathBuf>,
+    /// The directories that other groups mirror.
+    foreign_directories: Directories,
     schedule: Schedule,
     activity: Activity,
     /// The reason for the next update, if it is more than a change of the cluster.
@@ -100,6 +104,7 @@ impl Group {
             withdrawn: Vec::new(),
             program: Program::new(revisions),
             paths: BTreeSet::new(),
+            foreign_directories: Directories::new(),
             schedule: Schedule::new(now),
             activity: Activity::Idle,
             requested: None,
@@ -228,6 +233,11 @@ impl Group {
     /// Schedules an update for all files.
     pub(super) fn change(&mut self, urgency: Urgency, now: Instant) {
         self.files.iter_mut().for_each(GeneratedFile::outdate);
+        self.plan_update(urgency, now);
+    }
+
+    /// Schedules an update, which renders only the files that need it.
+    pub(super) fn plan_update(&mut self, urgency: Urgency, now: Instant) {
         self.schedule.change(urgency, now);
         self.release();
     }
@@ -244,8 +254,9 @@ impl Group {
         let now = cx.clock.now;
         let is_due = self.schedule.due().is_some_and(|due| due <= now);
         let is_look = self.next_look().is_some_and(|look| look <= now);
-        let needs_cluster =
-            || self.withdrawn.is_empty() && !self.files.iter().any(|file| file.follows_own_host(cx));
+        // A template that follows this host may need the names of a mirror.
+        let needs_no_members = |file: &GeneratedFile| file.follows_own_host(cx) || file.mirror.is_some();
+        let needs_cluster = || self.withdrawn.is_empty() && !self.files.iter().any(needs_no_members);
         match stale {
             Some(reason) if is_due && needs_cluster() => {
                 self.activity = Activity::Held;
@@ -295,10 +306,16 @@ impl Group {
             log: self.rules().next().map_or("its log", FileRule::program_log),
         };
 
+        let (mut targets, removed) = self.plan_mirrors(purpose, manifest, cx);
+        for file in self.files.iter().filter(|file| file.mirror.is_none()) {
+            let part = if file.may_list_any() { Part::Listing } else { Part::Alone };
+            targets.push(Target { part, ..Target::of(&file.rule) });
+        }
+
         // A withdrawn file goes last, and has no revision to ask for.
         let withdrawn =
             self.withdrawn.iter().map(|(file, _)| Target { loaded: None, ..Target::of(&file.rule) });
-        let targets = self.files.iter().map(|file| Target::of(&file.rule)).chain(withdrawn).collect();
+        targets.extend(removed.into_iter().chain(withdrawn));
         self.start(task, targets, manifest, cx);
     }
 
@@ -320,8 +337,15 @@ impl Group {
     }
 
     fn file_mut(&mut self, path: &Path) -> Option<&mut GeneratedFile> {
-        self.files.iter_mut().find(|file| file.rule.plan.path == path)
+        find_file(&mut self.files, path)
     }
+}
+
+/// The entry with this path, or the file of a mirrored directory.
+fn find_file<'a>(files: &'a mut [GeneratedFile], path: &Path) -> Option<&'a mut GeneratedFile> {
+    files.iter_mut().find_map(|file| {
+        if file.rule.plan.path == path { Some(file) } else { file.mirror.as_mut()?.file_mut(path) }
+    })
 }
 
 fn boot(cx: &Cx<'_>) -> u64 {

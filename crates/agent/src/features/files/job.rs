@@ -22,6 +22,7 @@ use villein_config::entry::file::FileRule;
 use villein_core::member::Status;
 use villein_model::host::{Distances, Host};
 use villein_model::render::extras::Extras;
+use villein_model::render::mirrored::Mirrored;
 use villein_model::render::revision::Revision;
 use villein_model::render::selector::{Chosen, choose_services, omit_expelled};
 use villein_model::render::{Contents, Form, keep_last, prometheus};
@@ -37,6 +38,7 @@ pub(crate) struct Job {
     pub(super) rule: FileRule,
     pub(super) form: Form,
     pub(super) snapshot: Snapshot,
+    pub(super) mirrored: Mirrored,
     pub(super) carried: Carried,
     /// What the file holds, if the form keeps a part of that.
     pub(super) now: Option<Vec<u8>>,
@@ -164,6 +166,7 @@ impl Job {
         );
         extras.values = carried.lookups.as_ref().map(Lookups::table);
         extras.hides_values = carried.lookups.is_some();
+        extras.mirrored = self.mirrored.clone();
         extras.revision = self.rule.loaded.is_some().then_some(Revision::PLACEHOLDER);
         extras
     }

@@ -43,9 +43,9 @@ impl Lookups {
         }
     }
 
-    /// For a file that is the value of one key.
-    pub(super) fn of_key(key: &Text) -> Lookups {
-        Lookups { scopes: [(Scope::Key(key.clone()), None)].into(), ..Lookups::new(&Template::default()) }
+    /// For a file that is the value of one key, or a directory that mirrors a prefix.
+    pub(super) fn of_scope(scope: Scope) -> Lookups {
+        Lookups { scopes: [(scope, None)].into(), ..Lookups::new(&Template::default()) }
     }
 
     /// That value, if the key exists.

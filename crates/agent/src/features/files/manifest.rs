@@ -4,6 +4,7 @@
 //! Invariant: no file is written before the list has been read.
 
 use super::file::GeneratedFile;
+use super::mirror::record::Records;
 use super::verdicts::Verdicts;
 use crate::cx::Cx;
 use crate::cx::state_file::{Outcome, StateFile};
@@ -27,6 +28,7 @@ pub(super) struct Manifest {
     without_values: BTreeSet<PathBuf>,
     /// Rounds need these too before they begin.
     pub(super) verdicts: Verdicts,
+    pub(super) mirrors: Records,
     /// The number of files that updates of this run have created.
     pub(super) created: u64,
 }
@@ -37,12 +39,13 @@ impl Manifest {
         if !self.is_read && !StateFile::Files.is_busy(cx) {
             self.is_read = !StateFile::Files.open(true, cx);
         }
-        self.verdicts.begin(cx);
+        self.mirrors.begin(cx);
+        self.verdicts.begin(&self.mirrors, cx);
     }
 
     /// Whether files may be written.
     pub(super) fn is_read(&self) -> bool {
-        self.is_read && self.verdicts.is_read()
+        self.is_read && self.verdicts.is_read() && !self.mirrors.is_loading()
     }
 
     /// Handles the end of an operation, if it is one of this part.
@@ -52,7 +55,8 @@ impl Manifest {
         result: &Result<Option<FileContents>, &str>,
         cx: &mut Cx<'_>,
     ) {
-        self.verdicts.on_file(id, result, cx);
+        self.mirrors.on_file(id, result, cx);
+        self.verdicts.on_file(id, result, &self.mirrors, cx);
         if let Some(Outcome::Read(list)) = StateFile::Files.on_file(id, result, cx) {
             let list = list.unwrap_or_default();
             let paths = list.strip_prefix(HEAD).unwrap_or(list);
@@ -86,6 +90,13 @@ impl Manifest {
     /// Puts a file on the list. A list that cannot be written costs a needless copy later.
     pub(super) fn add(&mut self, path: &Path, cx: &mut Cx<'_>) {
         self.is_behind |= self.generated.insert(path.to_owned());
+        self.write(cx);
+    }
+
+    /// Takes a file off the list that the agent has removed.
+    pub(super) fn remove(&mut self, path: &Path, cx: &mut Cx<'_>) {
+        self.is_behind |= self.generated.remove(path);
+        self.verdicts.forget(path);
         self.write(cx);
     }
 

@@ -20,6 +20,7 @@ pub(crate) mod job;
 mod loaded;
 mod lookups;
 mod manifest;
+mod mirror;
 mod mounts;
 mod operations;
 mod preview;
@@ -38,10 +39,9 @@ pub mod wanted_services;
 pub(crate) use self::backends::Backend;
 pub(crate) use self::basis::Proposal;
 pub(crate) use self::group::Arrival;
+pub use self::mirror::record as mirror_records;
 pub(crate) use self::preview::{Cluster, Fate, FileEffect, Previews};
-pub(crate) use self::report::{
-    Blocker, FileReport, FileState, HoldReason, ProgramReport, Report, Wait, summary,
-};
+pub(crate) use self::report::{Blocker, FileReport, FileState, HoldReason, ProgramReport, Report, Wait};
 pub(crate) use self::secrets::would_expose;
 pub(crate) use self::update::{Abstention, Doubt, Evidence, ReloadFault};
 
@@ -51,6 +51,7 @@ use self::file::GeneratedFile;
 use self::group::Group;
 use self::groups::Groups;
 use self::manifest::Manifest;
+use self::mirror::listings::Exchange;
 use self::mounts::Mounts;
 use self::schedule::Urgency;
 use self::update::Purpose;
@@ -60,7 +61,7 @@ use crate::cx::file_stamps::{FileKey, FileStamps};
 use crate::io::render::{RenderId, RenderOutput};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use villein_config::entry::file::Probing;
 use villein_config::generation::{Entry, Generation};
@@ -87,6 +88,7 @@ pub(crate) struct Files {
     mounts: Mounts,
     disk_checks: DiskChecks,
     values: values::Cache,
+    listings: Exchange,
     wanted_services: WantedServices,
     /// Grows whenever the backends of a file may have changed.
     backends_version: u64,
@@ -147,6 +149,8 @@ pub(crate) enum Input<'a> {
     Hurry(&'a Member),
     /// The store's answer for a scope that templates read.
     Value(&'a kv::Scope, kv::Outcome),
+    /// The keys that a quorum has found for the mirror of this directory.
+    Confirmed(&'a Path, kv::Outcome),
     File(FileId, Result<Option<FileContents>, &'a str>),
     Rendered(RenderId, RenderOutput),
     /// The containers that have generated files as mounts of their own.
@@ -216,6 +220,9 @@ impl Files {
             Input::Observed(id, observation) => self.advance(Arrival::Observed(id, observation), cx),
             Input::Hurry(member) => self.hurry(member, cx),
             Input::Value(scope, outcome) => self.values.on_answer(scope, outcome, cx),
+            Input::Confirmed(directory, outcome) => {
+                self.listings.on_confirmed(directory, &outcome, &mut self.groups, cx.clock.now);
+            }
             Input::File(id, result) => self.on_file(id, result, cx),
             Input::Rendered(id, output) => self.advance(Arrival::Rendered(id, output), cx),
             Input::Mounts(found) => self.mounts.on_found(found, &self.groups, cx),
@@ -249,8 +256,17 @@ impl Files {
             let failure = old.as_mut().and_then(|old| old.report.failure.take());
             let reload_fault = old.as_ref().and_then(|old| old.report.reload_fault);
 
-            let same = old.filter(|file| file.rule.is_same(&rule));
-            let mut file = same.unwrap_or_else(|| GeneratedFile::new(rule, self.lost.clone()));
+            let mut file = match old {
+                Some(same) if same.rule.is_same(&rule) => same,
+                other => {
+                    let mut new = GeneratedFile::new(rule, self.lost.clone());
+                    new.listed = other.map_or_default(|other| other.listed.for_successor());
+                    new
+                }
+            };
+            if let Some(mirror) = &mut file.mirror {
+                mirror.restart(cx);
+            }
             file.report = FileReport { failure, reload_fault, ..FileReport::default() };
             file.set_template(template);
             file.disk.awaits_rollback = is_rollback;
@@ -272,6 +288,7 @@ impl Files {
         self.backends_version += 1;
         self.disk_checks.on_reload(&self.groups, cx.clock.now);
         self.values.on_reload(cx);
+        self.listings.on_switched(&mut self.groups, &self.values, cx);
         if self.groups.iter().next().is_some() {
             self.manifest.begin(cx);
         }
@@ -282,7 +299,10 @@ impl Files {
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
         self.advance(Arrival::Tick, cx);
         self.mounts.on_tick(&self.groups, cx);
-        self.values.on_tick(&mut self.groups, cx);
+        if self.values.on_tick(&mut self.groups, cx) {
+            self.listings.on_news();
+        }
+        self.listings.on_tick(&mut self.groups, &self.values, cx);
         self.values.save(cx);
         self.wanted_services.on_tick(cx);
         if self.may_begin() {
@@ -412,6 +432,7 @@ impl Files {
         let parts = [
             self.groups.deadline(may_begin),
             self.values.deadline(),
+            self.listings.deadline(),
             self.mounts.deadline(),
             self.disk_checks.deadline(self.may_check()),
             self.wanted_services.deadline(),
@@ -434,6 +455,7 @@ impl Files {
         self.groups.advance(|group| group.on_arrival(&mut arrival, &mut self.manifest, cx));
 
         for group in self.groups.take_ended() {
+            self.listings.on_news();
             for file in &group.files {
                 self.mounts.on_round_ended(file, cx);
                 self.backends_version += u64::from(group.probing(file) != Probing::Never);

@@ -73,6 +73,10 @@ impl Mounts {
 
     /// Plans a search if a round has changed this file. Rounds also recur without changes, so no other timer is needed.
     pub(super) fn on_round_ended(&mut self, file: &GeneratedFile, cx: &Cx<'_>) {
+        // A container that mounts a directory sees all changes in it.
+        if file.mirror.is_some() {
+            return;
+        }
         if !self.is_checked(file) || self.ended_at + MOUNTS_INTERVAL <= cx.clock.now {
             self.plan(self.ended_at + MOUNTS_PAUSE);
         }
@@ -88,8 +92,11 @@ impl Mounts {
             // A file system that hangs in some container must not hold up every drain.
             search.awaited_until.take_if(|until| *until <= now);
         } else if self.due.take_if(|due| *due <= now).is_some() {
-            let versions: BTreeMap<_, _> =
-                groups.idle_files().map(|file| (key(file).to_vec(), version(file))).collect();
+            let versions: BTreeMap<_, _> = groups
+                .idle_files()
+                .filter(|file| file.mirror.is_none())
+                .map(|file| (key(file).to_vec(), version(file)))
+                .collect();
             cx.out.find_mounts(versions.keys().cloned().collect());
             self.search = Some(Search { versions, awaited_until: Some(now + MOUNTS_ANSWER) });
         }

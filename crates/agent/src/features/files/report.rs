@@ -4,6 +4,7 @@ use super::Files;
 use super::backends::Backend;
 use super::file::GeneratedFile;
 use super::group::Group;
+use super::mirror::Mirror;
 use super::update::{Abstention, Evidence, ReloadFault};
 use super::wanted_services::Supply;
 use crate::cx::Cx;
@@ -49,6 +50,8 @@ pub(crate) struct FileReport {
     pub(super) overwritten_at: Option<Instant>,
     /// The keys whose values it lacks because they are invalid, each with the reason.
     pub(crate) invalid_keys: BTreeMap<String, String>,
+    /// Set if it mirrors an empty prefix: the number of files that its directory keeps.
+    pub(crate) files_without_keys: Option<usize>,
 }
 
 impl FileReport {
@@ -80,8 +83,7 @@ pub(crate) struct ProgramReport<'a> {
 pub(crate) enum FileState {
     /// It is up to date. `written` is when this agent last changed it.
     Current {
-        /// `None` for the value of a key.
-        members: Option<usize>,
+        extent: Extent,
         written: Option<Clock>,
     },
     Held(HoldReason),
@@ -89,6 +91,15 @@ pub(crate) enum FileState {
         at: Clock,
         why: String,
     },
+}
+
+/// What an entry has put on the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Members(usize),
+    Key,
+    /// Those of a mirrored directory.
+    Files(usize),
 }
 
 /// Why a file is left as it is on purpose.
@@ -271,7 +282,8 @@ impl<'a> Report<'a> {
 
     /// The files that get values of the store, and whose permissions no `mode` settles.
     pub(crate) fn private_paths(self) -> impl Iterator<Item = &'a PathBuf> {
-        let files = self.0.groups.files();
+        let mirrored = self.0.groups.iter().flat_map(Group::mirrors).flat_map(Mirror::files);
+        let files = self.0.groups.files().filter(|file| file.mirror.is_none()).chain(mirrored);
         files.filter(|file| file.lookups.is_some() && !file.rule.has_mode()).map(|file| &file.rule.plan.path)
     }
 
@@ -364,9 +376,15 @@ impl fmt::Display for HoldReason {
     }
 }
 
-/// What a file has in it.
-pub(crate) fn summary(members: Option<usize>) -> String {
-    members.map_or_else(|| "1 key".to_owned(), counted)
+impl fmt::Display for Extent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Extent::Members(members) => f.write_str(&counted(members)),
+            Extent::Key => f.write_str("1 key"),
+            Extent::Files(1) => f.write_str("1 file"),
+            Extent::Files(files) => write!(f, "{files} files"),
+        }
+    }
 }
 
 /// `1 member`, `2 members`.

@@ -3,6 +3,7 @@
 //! Invariant: a cached value is replaced only by a newer one, and dropped only while the store answers or no template reads any.
 
 use super::groups::Groups;
+use super::mirror::keys::Tree;
 use super::report::HoldReason;
 use super::verified::{Values, Verified};
 use crate::cx::Cx;
@@ -14,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::store::encode;
 use villein_core::store::kv::{Block, Error, Found, Outcome, Scope};
+use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::encryption::{EncryptedPrefixes, KeyFault};
 use villein_model::io::{FileContents, FileId};
@@ -130,7 +132,7 @@ impl Cache {
             let Some(new) = slot.verify(scope, &cx.settings.dynamic.encrypted_prefixes) else { continue };
             let old = slot.verified.as_ref().expect("each result is verified when it arrives");
             self.is_unsaved |= old.stored.items != new.stored.items;
-            self.has_news |= self.is_unsaved || old.values != new.values;
+            self.has_news |= self.is_unsaved || old.values != new.values || old.plain != new.plain;
             slot.verified = Some(new);
         }
     }
@@ -154,8 +156,17 @@ impl Cache {
             .collect()
     }
 
-    /// Fetches what the templates read, and gives them what has arrived.
-    pub(super) fn on_tick(&mut self, groups: &mut Groups, cx: &mut Cx<'_>) {
+    /// The keys below a prefix; `None` until there is an answer.
+    pub(super) fn tree(&self, prefix: &Text) -> Option<Result<Tree, HoldReason>> {
+        let slot = self.slots.get(&Scope::Tree(prefix.clone()))?;
+        Some(match slot.outcome.as_ref()? {
+            Ok(all) => Ok(Tree { all: all.clone(), plain: slot.verified.as_ref()?.plain.clone() }),
+            Err(error) => Err(HoldReason::NoValues(*error)),
+        })
+    }
+
+    /// Fetches what the templates read, and gives them what has arrived. Returns whether anything may have changed.
+    pub(super) fn on_tick(&mut self, groups: &mut Groups, cx: &mut Cx<'_>) -> bool {
         let lookups = || groups.files().filter_map(|file| file.lookups.as_ref());
         let is_unused = lookups().next().is_none();
         if self.stage == Stage::Unused && !is_unused {
@@ -165,7 +176,7 @@ impl Cache {
             || is_unused && !self.slots.is_empty()
             || self.due.is_some_and(|due| due <= cx.clock.now);
         if self.stage != Stage::Ready || !is_due && !lookups().any(|one| one.has_news) {
-            return;
+            return false;
         }
         self.has_news = false;
         if (std::mem::take(&mut self.has_contact) || is_unused)
@@ -195,6 +206,7 @@ impl Cache {
                 group.change(urgency, cx.clock.now);
             }
         });
+        true
     }
 
     pub(super) fn save(&mut self, cx: &mut Cx<'_>) {

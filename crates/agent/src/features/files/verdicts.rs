@@ -5,6 +5,7 @@
 //!
 //! Invariant: a template stops being a suspect only when its program runs it, or its entry is removed.
 
+use super::mirror::record::Records;
 use super::update::{ProcessView, Trust};
 use crate::cx::Cx;
 use crate::cx::file_stamps::FileKey;
@@ -81,9 +82,9 @@ impl Origin {
 
 impl Verdicts {
     /// Begins to read the file, once.
-    pub(super) fn begin(&mut self, cx: &mut Cx<'_>) {
+    pub(super) fn begin(&mut self, mirrors: &Records, cx: &mut Cx<'_>) {
         if self.is_read {
-            self.forget_removed(cx);
+            self.forget_removed(mirrors, cx);
         } else if !StateFile::FileVerdicts.is_busy(cx) {
             self.is_read = !StateFile::FileVerdicts.open(true, cx);
         }
@@ -98,12 +99,13 @@ impl Verdicts {
         &mut self,
         id: FileId,
         result: &Result<Option<FileContents>, &str>,
+        mirrors: &Records,
         cx: &mut Cx<'_>,
     ) {
         if let Some(Outcome::Read(stored)) = StateFile::FileVerdicts.on_file(id, result, cx) {
             (self.files, self.histories) = stored.and_then(decode).unwrap_or_default();
             self.is_read = true;
-            self.forget_removed(cx);
+            self.forget_removed(mirrors, cx);
         }
         self.save(cx);
     }
@@ -136,6 +138,12 @@ impl Verdicts {
         self.is_behind = true;
     }
 
+    /// Forgets a file that the agent has removed.
+    pub(super) fn forget(&mut self, path: &Path) {
+        self.is_behind |= self.files.remove(&FileKey::of(path)).is_some();
+        self.is_behind |= self.histories.remove(&FileKey::of(path)).is_some();
+    }
+
     pub(super) fn history(&self, path: &Path) -> History {
         self.histories.get(&FileKey::of(path)).copied().unwrap_or_default()
     }
@@ -156,9 +164,14 @@ impl Verdicts {
         StateFile::FileVerdicts.write(encode(&self.files, &self.histories), cx);
     }
 
-    fn forget_removed(&mut self, cx: &mut Cx<'_>) {
-        let rules = cx.settings.dynamic.files.iter();
-        let configured: BTreeSet<FileKey> = rules.map(|rule| FileKey::of(&rule.plan.path)).collect();
+    fn forget_removed(&mut self, mirrors: &Records, cx: &mut Cx<'_>) {
+        if mirrors.is_loading() {
+            return;
+        }
+        let rules = &cx.settings.dynamic.files;
+        let mut configured: BTreeSet<FileKey> =
+            rules.iter().map(|rule| FileKey::of(&rule.plan.path)).collect();
+        configured.extend(rules.iter().flat_map(|rule| mirrors.files(rule)));
         self.is_behind |= self.files.extract_if(.., |file, _| !configured.contains(file)).count() > 0;
         self.is_behind |= self.histories.extract_if(.., |file, _| !configured.contains(file)).count() > 0;
         self.save(cx);

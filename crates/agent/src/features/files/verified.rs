@@ -19,6 +19,8 @@ pub(super) struct Verified {
     /// The entries in their stored form. One without an accepted value is empty, so that its files stay held.
     pub(super) stored: Arc<Found>,
     pub(super) values: Values,
+    /// The values that are accepted, even if others hold the files.
+    pub(super) plain: Arc<Found>,
     pub(super) faults: Vec<KeyFault>,
 }
 
@@ -37,7 +39,12 @@ impl Verified {
         if found.entries().all(|(key, entry)| {
             is_in_scope(key, scope) && prefixes.of(key).is_none() && !is_stray(key, entry)
         }) {
-            return Verified { stored: found.clone(), values: Ok(found.clone()), faults: Vec::new() };
+            return Verified {
+                stored: found.clone(),
+                values: Ok(found.clone()),
+                plain: found.clone(),
+                faults: Vec::new(),
+            };
         }
 
         let decrypt = |key: &Text, entry: &Entry| {
@@ -77,9 +84,11 @@ impl Verified {
         }
 
         let with = |items| Arc::new(Found { items, ..**found });
+        let plain = with(plain);
         Verified {
             stored: with(stored),
-            values: if is_held { Err(HoldReason::Unverified) } else { Ok(with(plain)) },
+            values: if is_held { Err(HoldReason::Unverified) } else { Ok(plain.clone()) },
+            plain,
             faults,
         }
     }

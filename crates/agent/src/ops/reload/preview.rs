@@ -196,8 +196,9 @@ impl Preview {
 
         // The list of written files was still on its way when the first of them was previewed.
         for (effect, rule) in self.effects.iter_mut().zip(&proposed.files) {
-            effect.may_hold_values =
-                effect.old.is_some() && view.features.files.report().may_have_values(&rule.plan.path, cx);
+            effect.may_hold_values = effect.old.is_some()
+                && !rule.is_mirror()
+                && view.features.files.report().may_have_values(&rule.plan.path, cx);
         }
         files::evaluate(&self.effects, proposed, current, proposal, findings);
         self.needed_keys.evaluate(findings);

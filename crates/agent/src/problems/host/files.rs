@@ -29,6 +29,9 @@ const EDIT_REMEMBERED: Duration = Duration::from_hours(1);
 /// Time for which a file may be unable to read its keys before that is a problem. It covers several elections.
 const VALUE_OUTAGE: Duration = Duration::from_secs(15);
 
+/// Invalid keys that one problem names. It counts all, and a mirrored prefix may have thousands.
+const INVALID_KEYS_NAMED: usize = 16;
+
 /// At most one for each file.
 pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Problem> {
     let (now, should_run) = (cx.clock.now, should_programs_run(view, cx));
@@ -61,7 +64,8 @@ pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Prob
             .or_else(|| of_check(program, now))
             .or_else(|| of_edit(program, now))
             .or_else(|| of_kept(file))
-            .or_else(|| of_invalid_keys(file));
+            .or_else(|| of_invalid_keys(file))
+            .or_else(|| of_empty_prefix(file, program.rule));
         Some(problem?.of(path))
     })
 }
@@ -181,6 +185,7 @@ fn of_failure(
         (Some(ReloadFault::Frozen), _) => remedy::frozen_program(),
         (Some(ReloadFault::FailsEitherWay), _) => remedy::stopped_program(),
         (_, Some(Source::Key(key))) => remedy::failing_copy(argument(key)),
+        (_, Some(Source::Prefix(prefix))) => remedy::failing_copy(format!("{}NAME", argument(prefix))),
         (_, Some(Source::Template(template))) => {
             remedy::failing_file_with_keys(argument(template.as_os_str().as_encoded_bytes()))
         }
@@ -240,9 +245,15 @@ fn of_invalid_keys(file: &FileReport) -> Option<Problem> {
     let all: Vec<&str> = file.invalid_keys.values().map(String::as_str).collect();
     let what =
         if all.len() == 1 { "skips a value".to_owned() } else { format!("skips {} values", all.len()) };
-    Some(
-        Problem::new(Code::FileInvalidValue, &what, remedy).because(&escape::line(all.join("; ").as_bytes())),
-    )
+    let named = all[..all.len().min(INVALID_KEYS_NAMED)].join("; ");
+    Some(Problem::new(Code::FileInvalidValue, &what, remedy).because(&escape::line(named.as_bytes())))
+}
+
+fn of_empty_prefix(file: &FileReport, rule: &FileRule) -> Option<Problem> {
+    let (files, prefix) = (file.files_without_keys?, rule.prefix()?);
+    let what = format!("{} mirrors the empty prefix {}", rule.shown_path(), escape::line(prefix));
+    let problem = Problem::new(Code::FileContents, &what, remedy::empty_prefix(argument(prefix)));
+    Some(if files == 0 { problem } else { problem.because("its files stay until the prefix has a key") })
 }
 
 fn of_kept(file: &FileReport) -> Option<Problem> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::features::duties::LeaseState;
-use crate::features::files::{FileState, summary};
+use crate::features::files::FileState;
 use crate::features::health::{CheckOutcome, CheckResult};
 use crate::view::View;
 use villein_config::entry::check::{CheckRule, Method};
@@ -86,9 +86,9 @@ fn of_check((name, CheckResult { at, outcome }): (&str, &CheckResult)) -> (Strin
 
 pub(crate) fn files(view: View<'_>) -> Lines {
     let line = |state: &FileState| match state {
-        FileState::Current { members, written: None } => format!("{}, up to date", summary(*members)),
-        FileState::Current { members, written: Some(at) } => {
-            format!("{}, written {}", summary(*members), time_text(*at))
+        FileState::Current { extent, written: None } => format!("{extent}, up to date"),
+        FileState::Current { extent, written: Some(at) } => {
+            format!("{extent}, written {}", time_text(*at))
         }
         FileState::Held(reason) => format!("{}: {reason}", InfoFailure::FileHeld.encode()),
         FileState::Failed { at, why } => {

@@ -1,15 +1,16 @@
-//! Tells the user of `render TEMPLATE` if the agent fills that template in from other members.
-//!
-//! The entry in `files` chooses them, not the template, so such a preview would mislead.
+//! What `render TEMPLATE` learns from the agent's entries in `files`: its mirrored directories, and whether it fills that template
+//! in from other members. The entry chooses those, not the template, so such a preview would mislead.
 
 use crate::args::RenderArgs;
 use crate::commands::for_stderr;
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
+use std::{fs, io};
 use villein_client::{connect_quietly, warn};
+use villein_model::render::mirrored::{Mirrored, file_name};
 use villein_rpc::Request;
 use villein_rpc::config::Configuration;
+use villein_rpc::system::os_words;
 
 /// The text values of one entry, by keys such as `service` and `tags[role]`.
 type Entry = BTreeMap<String, String>;
@@ -38,6 +39,41 @@ pub(super) fn warn_of_other_settings(template: &Path, args: &RenderArgs) {
              'villein reload -dry-run' shows exactly what the agent would write."
         )));
     }
+}
+
+/// The directories that the agent mirrors, with the files that are in them now. Other programs may have added some.
+pub(super) fn mirrored(args: &RenderArgs) -> Result<Mirrored, String> {
+    let config = connect_quietly(&args.rpc).and_then(|mut client| client.call(&Request::Config).ok());
+    let config: Configuration =
+        config.ok_or("cannot ask the agent which directories it mirrors: run 'sudo villein render'")?;
+
+    let mirrors =
+        entries(&config).into_iter().filter(|entry| entry.get("prefix").is_some_and(|text| !text.is_empty()));
+    let directories = mirrors.filter_map(|mut entry| entry.remove("path"));
+    directories
+        .map(|directory| match file_names(&directory) {
+            Ok(names) => Ok((directory.into(), names)),
+            Err(error) => Err(format!("read {directory}: {}", os_words(&error))),
+        })
+        .collect()
+}
+
+fn file_names(directory: &str) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    let all = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(names),
+        all => all?,
+    };
+    for entry in all {
+        let entry = entry?;
+        if let Ok(name) = file_name(entry.file_name().as_encoded_bytes())
+            && !entry.file_type()?.is_dir()
+        {
+            names.push(name.to_owned());
+        }
+    }
+    names.sort();
+    Ok(names)
 }
 
 fn entries(config: &Configuration) -> Vec<Entry> {

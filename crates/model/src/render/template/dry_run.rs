@@ -10,6 +10,7 @@ use crate::render::mirrored::Mirrored;
 use crate::render::record::set_identity;
 use crate::render::revision::{self, Revision};
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use villein_template::value::{Enumerator, Object};
 use villein_template::{Cause, Fault, Reads, Value, Values};
@@ -80,6 +81,21 @@ pub fn unused_revision(template: &Template) -> Option<String> {
     };
     let why = "does not print {{ revision }} unchanged, so 'loaded' confirms nothing: make the program answer with that variable";
     (!is_used).then(|| template.warning(why))
+}
+
+/// The warning for a template that lists a directory which is not among these mirrored ones.
+pub fn unmirrored_directory(template: &Template, directories: &[&Path]) -> Option<String> {
+    let compiled = template.compiled().ok().filter(|_| template.reads_mirrors())?;
+    let render = |mirrored| {
+        let scope = Scope { mirrored, ..made_up_scope(&Arc::default()) };
+        compiled.fill(&made_up_values(&scope), TEMPLATE_STEPS)
+    };
+
+    // Any other fault is the same for every directory.
+    render(Mirrored::MadeUp).ok()?;
+    let made_up = Mirrored::MadeUp.names("").ok()?;
+    let known = directories.iter().map(|directory| (directory.to_path_buf(), made_up.clone()));
+    render(known.collect()).err().map(|fault| template.describe(&fault))
 }
 
 fn made_up_scope(lookups: &Arc<Values>) -> Scope<'static> {

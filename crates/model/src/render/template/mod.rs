@@ -7,7 +7,7 @@ mod blame;
 mod dry_run;
 mod entries;
 
-pub use self::dry_run::{rehearse, review, unused_revision};
+pub use self::dry_run::{rehearse, review, unmirrored_directory, unused_revision};
 pub use villein_template::shell_word;
 
 use self::entries::{seen, with_health};

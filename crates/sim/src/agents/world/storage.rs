@@ -120,6 +120,15 @@ impl<L> Host<L> {
         let answer = match op {
             FileOp::Read | FileOp::Peek | FileOp::ReadTemplate { .. } => present,
             FileOp::TestPublic => self.public.contains(path).then(Default::default),
+            // An empty file whose path ends with a slash stands for a directory.
+            FileOp::Directory { creates } => {
+                let marker = format!("{}/", path.trim_end_matches('/'));
+                let found = self.files.get(&marker).cloned();
+                if creates {
+                    self.files.entry(marker).or_default();
+                }
+                found
+            }
             FileOp::ReadLocked => present.filter(|_| self.locked.contains(path)),
             FileOp::Replace { old, .. } if present.as_deref() != old.map(|old| old.0) => {
                 Some(present.unwrap_or_default())

@@ -111,6 +111,9 @@ impl GeneratedFile {
     /// Takes what any update has left, even one that has not rendered it.
     pub(in crate::features::files) fn on_update_ended(&mut self, end: &FileOutcome, cx: &mut Cx<'_>) {
         self.disk.exists = end.contents.is_some();
+        if self.has_made(end.contents.as_deref()) && !end.has_backup {
+            self.listed.on_settled();
+        }
         if end.has_kept_new {
             self.loaded.on_kept();
         }

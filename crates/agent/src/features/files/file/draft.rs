@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::making::NOT_AWAITED;
+use super::making::{NO_NAMES, NOT_AWAITED};
 use super::{GeneratedFile, Rendering};
 use crate::cx::Cx;
 use crate::features::files::basis::Basis;
@@ -15,6 +15,7 @@ use crate::features::files::report::HoldReason;
 use crate::io::render::RenderOutput;
 use villein_config::entry::file::Source;
 use villein_model::render::Form;
+use villein_model::render::mirrored::Mirrored;
 use villein_model::render::revision::Revision;
 
 /// Why there is no draft.
@@ -32,6 +33,7 @@ impl GeneratedFile {
         let mut copy = GeneratedFile::new(self.rule.clone(), self.lost.clone());
         copy.basis = basis;
         copy.distances = self.distances.clone();
+        copy.listed.given.clone_from(&self.listed.given);
         copy.template.clone_from(&self.template);
         if let Some(template) = self.template.as_ref().filter(|template| template.reads_values()) {
             copy.lookups = Some(Lookups::new(template));
@@ -65,8 +67,15 @@ impl GeneratedFile {
                     Err(why) => Err(self.no_draft(why)),
                 });
             }
+            (Source::Prefix(_), _) => unreachable!("a directory has no contents"),
         };
-        Rendering::Pending(self.start_render(Purpose::Draft, form, now, cx))
+        let mirrored = match self.listed.given.clone() {
+            Ok(mirrored) => mirrored,
+            Err(_) if !self.reads_mirrors() => Mirrored::default(),
+            Err(Lack::Lasting(reason)) => return Rendering::Done(Err(NoDraft::Held(reason))),
+            Err(Lack::Brief) => return Rendering::Done(Err(NoDraft::Failed(NO_NAMES.to_owned()))),
+        };
+        Rendering::Pending(self.start_render(Purpose::Draft, form, mirrored, now, cx))
     }
 
     /// Takes the output of the render that it has started. The draft has the revision of `now`, if there is one.

@@ -16,11 +16,15 @@ use std::sync::Arc;
 use villein_config::entry::file::Source;
 use villein_core::note::Level;
 use villein_model::render::Form;
+use villein_model::render::mirrored::Mirrored;
 use villein_model::service::changes::Change;
 use villein_model::text::escape;
 
 /// Why an output is useless to a file that has not asked for it.
 pub(super) const NOT_AWAITED: &str = "its entry has changed while it was rendered";
+
+/// Why a template that lists a mirrored directory is not rendered.
+pub(super) const NO_NAMES: &str = "the files of a mirrored directory are not known yet";
 
 impl GeneratedFile {
     /// Begins to make the new contents for a file that holds `now`. It gives up a render that is still under way.
@@ -36,10 +40,19 @@ impl GeneratedFile {
         self.has_news = false;
         self.progress = Progress::Rendered;
         self.made_stale = self.basis.stale();
+        let names = if self.reads_mirrors() { self.listed.begin_render() } else { Ok(Mirrored::default()) };
         if let Some(reason) = self.made_stale.filter(|_| !self.follows_own_host(cx)) {
             self.lack = Some(Lack::Lasting(HoldReason::Stale(reason)));
             return Rendering::Done(Err(reason.to_string()));
         }
+
+        let mirrored = match names {
+            Ok(mirrored) => mirrored,
+            Err(lack) => {
+                self.lack = Some(lack);
+                return Rendering::Done(Err(NO_NAMES.to_owned()));
+            }
+        };
 
         // Contents from a stale member list lack the changes of other hosts.
         if self.made_stale.is_none() {
@@ -56,10 +69,11 @@ impl GeneratedFile {
                 }
                 return Rendering::Done(value);
             }
+            (Source::Prefix(_), _) => unreachable!("a directory has no contents"),
         };
         let purpose =
             Purpose::Make { named_services: self.named_services.clone(), warnings: self.warnings.clone() };
-        Rendering::Pending(self.start_render(purpose, form, now, cx))
+        Rendering::Pending(self.start_render(purpose, form, mirrored, now, cx))
     }
 
     /// Takes the output of the render that it has started, and logs which members the contents cannot hold.
@@ -97,6 +111,7 @@ impl GeneratedFile {
         &mut self,
         purpose: Purpose,
         form: Form,
+        mirrored: Mirrored,
         now: Option<&[u8]>,
         cx: &mut Cx<'_>,
     ) -> RenderId {
@@ -110,7 +125,7 @@ impl GeneratedFile {
         let keeps_a_part = matches!(form, Form::Hosts { .. } | Form::Prometheus { .. });
         let now = now.filter(|_| keeps_a_part).map(<[u8]>::to_vec);
 
-        let job = Job { purpose, rule: self.rule.clone(), form, snapshot, carried, now };
+        let job = Job { purpose, rule: self.rule.clone(), form, snapshot, mirrored, carried, now };
         self.pending.insert(Pending::start(job, owner, cx)).id
     }
 
@@ -173,6 +188,7 @@ impl GeneratedFile {
         }
 
         self.note_made(&made.bytes, template, made.provenance.values);
+        self.listed.on_made(job.mirrored.clone());
         self.service_lookups = made.service_lookups;
         self.backends.on_made(made.backends);
         if let Some(hosts) = made.hosts {

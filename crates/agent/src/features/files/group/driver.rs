@@ -9,7 +9,7 @@ use crate::features::files::manifest::Manifest;
 use crate::features::files::operations::{command_result, start_operation};
 use crate::features::files::question::Question;
 use crate::features::files::report::Wait;
-use crate::features::files::update::{Decision, Event, Evidence, Purpose, Step, Target, Task, Update};
+use crate::features::files::update::{Decision, Event, Evidence, Part, Purpose, Step, Target, Task, Update};
 use crate::features::files::verdicts::Origin;
 use crate::io::render::{RenderId, RenderOutput};
 use crate::limits::OBSERVE_PAUSE;
@@ -139,9 +139,11 @@ impl Group {
         manifest: &mut Manifest,
         cx: &mut Cx<'_>,
     ) {
+        // The files of a directory come and go, and a program must be recognised by the same paths each time.
+        let entries = targets.iter().filter(|target| target.part != Part::Mirrored);
         let record = Record {
             purpose: task.purpose,
-            paths: targets.iter().map(|target| target.plan.path.clone()).collect(),
+            paths: entries.map(|target| target.plan.path.clone()).collect(),
             wait: (Wait::Disk, cx.clock.now),
             spared: BTreeSet::new(),
             origins: BTreeMap::new(),

@@ -1,7 +1,7 @@
 //! Takes the outcome of an update into the files' states, the stored verdicts, the log and the schedule.
 
-use super::Group;
 use super::driver::Record;
+use super::{Group, find_file};
 use crate::cx::Cx;
 use crate::features::files::manifest::Manifest;
 use crate::features::files::secrets;
@@ -34,15 +34,24 @@ impl Group {
             Duration::ZERO
         };
 
+        let mut directories = Vec::new();
         for end in outcome.files {
             manifest.created += u64::from(end.is_created);
-            if self.files.iter().any(|file| file.rule.plan.path == end.path) {
-                self.remember(&end, record, manifest, cx);
-                self.end_file(end, pause, record, manifest, cx);
-            } else if !record.is_superseded {
-                self.end_withdrawal(end, cx);
+            match self.files.iter().find(|file| file.rule.plan.path == end.path) {
+                Some(file) if file.mirror.is_some() => directories.push(end),
+                Some(_) => {
+                    self.remember(&end, record, manifest, cx);
+                    self.end_file(end, pause, record, manifest, cx);
+                }
+                None if self.is_mirrored(&end.path) => {
+                    self.remember(&end, record, manifest, cx);
+                    self.end_mirrored(end, pause, record, manifest, cx);
+                }
+                None if record.is_superseded => {}
+                None => self.end_withdrawal(end, cx),
             }
         }
+        self.end_mirrors(&directories, record, manifest, cx);
         self.report_program(record, outcome.is_repair, cx);
 
         if record.is_superseded {
@@ -58,6 +67,10 @@ impl Group {
 
     /// Whether another attempt is worth while. What a file lacks comes only by a change.
     fn has_failed(&self, end: &FileOutcome) -> bool {
+        // One bad value among hundreds must not lengthen the pauses of the whole group.
+        if end.is_refused && self.is_mirrored(&end.path) {
+            return false;
+        }
         let file = self.files.iter().find(|file| file.rule.plan.path == end.path);
         end.change.is_err() && file.is_none_or(|file| !file.is_lacking())
     }
@@ -119,7 +132,7 @@ impl Group {
         }
     }
 
-    fn end_file(
+    pub(super) fn end_file(
         &mut self,
         end: FileOutcome,
         pause: Duration,
@@ -131,8 +144,7 @@ impl Group {
             manifest.add(&end.path, cx);
         }
 
-        let file = self.files.iter_mut().find(|file| file.rule.plan.path == end.path);
-        let file = file.expect("the caller has found it");
+        let file = find_file(&mut self.files, &end.path).expect("the caller has found it");
         file.on_update_ended(&end, cx);
         if matches!(end.saved, Some((Existing::Edited, _))) && record.purpose != Purpose::Request {
             file.report.overwritten_at = Some(cx.clock.now);

@@ -1,11 +1,12 @@
 //! The step of an update that asks what a file should hold: it reads the template, has it rendered, and says what is known about it.
 
-use super::Group;
 use super::driver::{Arrival, Record};
+use super::{Group, find_file};
 use crate::cx::Cx;
 use crate::cx::ids::FileOwner;
 use crate::features::files::file::{self, GeneratedFile};
 use crate::features::files::manifest::Manifest;
+use crate::features::files::mirror::Order;
 use crate::features::files::secrets;
 use crate::features::files::update::{Existing, Purpose, Rendered, Step, Trust, Update, Wanted};
 use crate::io::render::RenderId;
@@ -57,10 +58,28 @@ impl Group {
         }
 
         let file = self.file_mut(subject.path).expect("only another generation removes a file");
+        if file.mirror.is_some() {
+            return Rendering::Done(describe(file, Ok(Wanted::Present), record, manifest));
+        }
         let written = manifest.verdicts.history(subject.path).written.filter(|_| !subject.is_own);
         file.on_read(subject.loaded, subject.present, written, cx);
+        if file.is_from_template() {
+            self.follow_prepared(update);
+        }
 
-        if spares(record.purpose, file, subject.present, cx) {
+        let order = self.order_of(subject.path, subject.present.is_some(), record, cx);
+        let file = self.file_mut(subject.path).expect("it was just found");
+        if order == Some(Order::Remove) {
+            let removal = describe(file, Ok(Wanted::Absent), record, manifest);
+            return Rendering::Done(Rendered {
+                trust: Trust::Accepted,
+                existing: Existing::Generated,
+                ..removal
+            });
+        }
+        if order
+            .map_or_else(|| spares(record.purpose, file, subject.present, cx), |order| order == Order::Keep)
+        {
             record.spared.insert(subject.path.to_owned());
             return Rendering::Done(describe(file, Ok(Wanted::Present), record, manifest));
         }
@@ -94,8 +113,7 @@ impl Group {
             return Some(leave_to_next_update(subject, record));
         }
 
-        let file = self.files.iter_mut().find(|file| file.rule.plan.path == subject.path);
-        let file = file.expect("only another generation removes a file");
+        let file = find_file(&mut self.files, subject.path).expect("only another generation removes a file");
         let next = match (&mut *render, arrival) {
             (Render::Template(_), Arrival::File(_, read)) => match file.take_template(read.clone()) {
                 Ok(()) => make(file, subject, record, manifest, cx),
@@ -152,7 +170,7 @@ fn spares(purpose: Purpose, file: &GeneratedFile, present: Option<&[u8]>, cx: &C
         Purpose::Retry => file.is_current(),
         Purpose::Look => true,
     };
-    may_stay && !file.needs_care(present)
+    may_stay && !file.needs_care(present) && !file.lags_behind_mirrors()
 }
 
 fn make(

@@ -1,6 +1,8 @@
 //! The result of the preview of one file.
 
 use crate::features::files::report::HoldReason;
+use std::sync::Arc;
+use villein_core::store::kv::Found;
 use villein_model::render::template::Template;
 
 #[derive(Debug, Default)]
@@ -29,6 +31,8 @@ pub(crate) struct FileEffect {
     pub(crate) was_read: bool,
     /// The mode with which it would be created.
     pub(super) mode: u32,
+    /// The plain values of the prefix that it would mirror.
+    pub(super) keys: Option<Arc<Found>>,
     /// The template that was judged.
     pub(crate) template: Option<Template>,
     /// The services of which it would show a healthy instance, and those of which it does now, in lower case.

@@ -12,6 +12,7 @@ use crate::features::files::basis::Basis;
 use crate::features::files::file::draft::{Draft, NoDraft};
 use crate::features::files::file::{GeneratedFile, Rendering};
 use crate::features::files::group::Arrival;
+use crate::features::files::mirror::listings::Names;
 use crate::features::files::operations::{command_result, start_operation};
 use crate::features::files::report::HoldReason;
 use crate::features::files::update::{
@@ -23,8 +24,9 @@ use crate::io::render::RenderId;
 use crate::limits::{FILE_COMMAND, PREVIEW_WAIT};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use villein_config::entry::file::Source;
 use villein_config::generation::Entry;
-use villein_core::store::kv::{Error, Outcome, Scope};
+use villein_core::store::kv::{Error, Found, Outcome, Scope};
 use villein_core::time::Instant;
 use villein_model::encryption::EncryptedPrefixes;
 use villein_model::io::{FileId, FileOp};
@@ -55,6 +57,14 @@ pub(super) struct FilePreview {
     effect: FileEffect,
 }
 
+/// What a file is made from, apart from its entry.
+pub(super) struct Inputs {
+    pub(super) basis: Basis,
+    pub(super) names: Names,
+    /// Set for a mirrored file: the value of its key.
+    pub(super) value: Option<Arc<Found>>,
+}
+
 #[derive(Debug)]
 enum Awaited {
     /// A step of the update.
@@ -77,7 +87,7 @@ impl FilePreview {
     pub(super) fn begin(
         files: &Files,
         Entry { rule, template }: &Entry,
-        basis: Basis,
+        Inputs { basis, names, value }: Inputs,
         prefixes: &Arc<EncryptedPrefixes>,
         cx: &mut Cx<'_>,
     ) -> FilePreview {
@@ -89,11 +99,16 @@ impl FilePreview {
             None => GeneratedFile::new(rule.clone(), files.lost.clone()).scratch_copy(basis),
         };
         proposed.set_template(template.clone());
+        proposed.listed.given = names;
+        let values = match (value, &rule.source) {
+            (Some(found), Source::Key(key)) => [(Scope::Key(key.clone()), Ok(found))].into(),
+            _ => files.values.cached(prefixes),
+        };
 
         let effect = FileEffect {
             path: proposed.shown(),
             was_failing: running.is_some_and(|file| file.report.failure.is_some()),
-            was_unverified: running.is_some_and(|file| file.report.is_held_as_unverified()),
+            was_unverified: running.is_some_and(GeneratedFile::has_unverified_value),
             has_values: running.is_some_and(|file| file.lookups.is_some()),
             is_declared_public: rule.is_declared_public()
                 && running.is_some_and(|file| file.rule.is_declared_public())
@@ -105,7 +120,7 @@ impl FilePreview {
         let mut preview = FilePreview {
             proposed,
             running: running.map(|file| file.scratch_copy(Basis::Present)),
-            values: files.values.cached(prefixes),
+            values,
             prefixes: prefixes.clone(),
             readable: running.and_then(|file| file.lookups.as_ref()).map_or_default(secrets::readable_scopes),
             incomplete_renders: 0,
@@ -235,7 +250,8 @@ impl FilePreview {
             Step::Check(line) => Awaited::Check(Command::start(ChildOwner::Reload, &line, FILE_COMMAND, cx)),
             Step::Render { path, present, .. } => {
                 self.effect.old = present.map(<[u8]>::to_vec);
-                self.effect.was_read = true;
+                // A rollback leaves a directory as it is.
+                self.effect.was_read = !self.proposed.rule.is_mirror();
                 Awaited::Permissions(start_operation(OWNER, path.to_owned(), FileOp::TestPublic, None, cx))
             }
             step => unreachable!("a preview ends before {step:?}"),
@@ -271,6 +287,7 @@ impl FilePreview {
     fn conclude(&mut self, fate: Fate, cx: &mut Cx<'_>) -> Awaited {
         // A changed check may refuse the present contents, and would then stop the next update.
         let wanted = match &fate {
+            _ if self.proposed.rule.is_mirror() => Wanted::Present,
             Fate::Contents(new) if self.effect.old.as_ref() == Some(new) && !self.effect.is_redefined => {
                 Wanted::Present
             }
@@ -295,9 +312,25 @@ impl FilePreview {
 
     fn render(&mut self, cx: &mut Cx<'_>) -> Awaited {
         self.effect.is_redefined = self.differs_from_running();
+        if let Some(prefix) = self.proposed.rule.prefix() {
+            return self.find_keys(&Scope::Tree(prefix.clone()), cx);
+        }
         self.effect.has_values |= self.proposed.lookups.is_some();
         self.effect.template = self.proposed.template().cloned();
         self.draft(0, None, cx)
+    }
+
+    /// Takes the place of the render for a mirror. Its lines will be the names of its files, which are no secret.
+    fn find_keys(&mut self, scope: &Scope, cx: &mut Cx<'_>) -> Awaited {
+        self.effect.has_values = false;
+        match self.values.get(scope).cloned() {
+            None => self.ask_for_values(cx),
+            Some(Err(reason)) => self.conclude(Fate::Held(reason), cx),
+            Some(Ok(found)) => {
+                self.effect.keys = Some(found);
+                self.conclude(Fate::Contents(Vec::new()), cx)
+            }
+        }
     }
 
     /// Renders the proposed file; or the running one, to compare it with `new`.

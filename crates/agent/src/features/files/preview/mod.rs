@@ -4,14 +4,16 @@
 //! check runs again.
 //!
 //! Invariants: a preview changes no file that exists, and runs no `reload`. It ends only when its commands have ended, and its
-//! drafts and the files that it has created are removed, even if it is cancelled.
+//! drafts and the files that it has created are removed, even if it is cancelled. Only a new directory stays, empty.
 
 mod effect;
 mod file;
+mod mirrors;
 
 pub(crate) use self::effect::{Fate, FileEffect};
 
-use self::file::FilePreview;
+use self::file::{FilePreview, Inputs};
+use self::mirrors::{Directory, Part};
 use super::Report;
 use super::basis::{Basis, Proposal};
 use super::group::Arrival;
@@ -30,13 +32,20 @@ use villein_core::store::kv::{Outcome, Scope};
 use villein_core::time::Instant;
 use villein_model::encryption::EncryptedPrefixes;
 use villein_model::io::{Contents, FileId, FileOp};
+use villein_model::render::mirrored::Mirrored;
 
 /// The previews of some entries, one at a time.
 #[derive(Debug)]
 pub(crate) struct Previews {
+    /// The first `count` are the caller's. The files of their mirrored directories follow.
     entries: Vec<Entry>,
+    count: usize,
+    /// Both by the places of their entries.
+    directories: BTreeMap<usize, Directory>,
+    parts: BTreeMap<usize, Part>,
     cluster: Cluster,
     may_create: bool,
+    is_cancelled: bool,
     /// By the places of their entries.
     effects: BTreeMap<usize, FileEffect>,
     waiting: VecDeque<usize>,
@@ -63,7 +72,8 @@ enum Stage {
         id: FileId,
         until: Instant,
     },
-    Removing {
+    /// It removes a file or creates a directory, and goes on whatever the result is.
+    Waiting {
         id: FileId,
         until: Instant,
     },
@@ -80,11 +90,18 @@ impl Report<'_> {
 impl Previews {
     /// Without `may_create`, a check that needs a missing file counts as not run.
     pub(crate) fn new(entries: Vec<Entry>, cluster: Cluster, may_create: bool) -> Previews {
+        // Templates may list the files of a mirror.
+        let mut waiting: Vec<usize> = (0..entries.len()).collect();
+        waiting.sort_by_key(|at| !entries[*at].rule.is_mirror());
         Previews {
-            waiting: (0..entries.len()).collect(),
+            waiting: waiting.into(),
+            count: entries.len(),
+            directories: BTreeMap::new(),
+            parts: BTreeMap::new(),
             entries,
             cluster,
             may_create,
+            is_cancelled: false,
             effects: BTreeMap::new(),
             tried: BTreeSet::new(),
             created: Vec::new(),
@@ -103,7 +120,7 @@ impl Previews {
                 }
                 self.stage = Stage::Between;
             }
-            (Stage::Removing { id: awaited, .. }, Arrival::File(id, _)) if id == *awaited => {
+            (Stage::Waiting { id: awaited, .. }, Arrival::File(id, _)) if id == *awaited => {
                 self.stage = Stage::Between;
             }
             _ => {}
@@ -121,6 +138,7 @@ impl Previews {
     pub(crate) fn cancel(&mut self, now: Instant) {
         self.waiting.clear();
         self.may_create = false;
+        self.is_cancelled = true;
         if let Stage::Previewing(_, file) = &mut self.stage {
             file.cancel(now);
         }
@@ -134,11 +152,10 @@ impl Previews {
 
         self.stage = match std::mem::replace(&mut self.stage, Stage::Between) {
             Stage::Previewing(at, file) if file.is_done() => {
-                self.effects.insert(at, file.into_effect());
-                self.next_stage(files, cx)
+                self.on_previewed(at, file.into_effect(), files, cx)
             }
             // Operations on files are performed in order, so a file that is created late is still removed.
-            Stage::Creating { until, .. } | Stage::Removing { until, .. } if until <= cx.clock.now => {
+            Stage::Creating { until, .. } | Stage::Waiting { until, .. } if until <= cx.clock.now => {
                 self.next_stage(files, cx)
             }
             Stage::Between => self.next_stage(files, cx),
@@ -151,7 +168,7 @@ impl Previews {
         match &self.stage {
             Stage::Between => Some(Instant::ORIGIN),
             Stage::Previewing(_, file) => file.deadline(),
-            Stage::Creating { until, .. } | Stage::Removing { until, .. } => Some(*until),
+            Stage::Creating { until, .. } | Stage::Waiting { until, .. } => Some(*until),
             Stage::Done => None,
         }
     }
@@ -169,26 +186,49 @@ impl Previews {
         std::mem::take(&mut self.effects).into_values().collect()
     }
 
+    fn on_previewed(&mut self, at: usize, effect: FileEffect, files: Report<'_>, cx: &mut Cx<'_>) -> Stage {
+        let is_mirror = self.entries[at].rule.is_mirror() && !self.is_cancelled;
+        let creates_directory = is_mirror && self.may_create && effect.creates().is_some();
+        if is_mirror {
+            self.expand(at, &effect, effect.old.is_some() || creates_directory, files.0);
+            self.tried.insert(at);
+        }
+        self.on_part_previewed(at, &effect);
+        self.effects.insert(at, effect);
+
+        if !creates_directory {
+            return self.next_stage(files, cx);
+        }
+        let (path, op) = (self.entries[at].rule.plan.path.clone(), FileOp::Directory { creates: true });
+        Stage::Waiting {
+            id: start_operation(FileOwner::Reload, path, op, None, cx),
+            until: cx.clock.now + PREVIEW_WAIT,
+        }
+    }
+
     fn next_stage(&mut self, files: Report<'_>, cx: &mut Cx<'_>) -> Stage {
         let until = cx.clock.now + PREVIEW_WAIT;
         if self.may_create
             && self.effects.len() == self.entries.len()
-            && self.effects.values().any(FileEffect::fails_check)
+            && self.effects.range(..self.count).any(|(_, effect)| effect.fails_check())
             && let Some(id) = self.create_next(cx)
         {
-            let failed = self.effects.iter().filter(|(_, effect)| effect.fails_check());
+            let failed = self.effects.range(..self.count).filter(|(_, effect)| effect.fails_check());
             self.waiting = failed.map(|(at, _)| *at).collect();
             return Stage::Creating { id, until };
         }
 
         if let Some(at) = self.waiting.pop_front() {
             let basis = self.cluster.proposal.clone().map_or(Basis::Present, Basis::Proposed);
-            let file = FilePreview::begin(files.0, &self.entries[at], basis, &self.cluster.prefixes, cx);
+            let value = self.parts.get(&at).map(|part| part.value.clone());
+            let names = if value.is_some() { Ok(Mirrored::default()) } else { self.names(files.0) };
+            let inputs = Inputs { basis, names, value };
+            let file = FilePreview::begin(files.0, &self.entries[at], inputs, &self.cluster.prefixes, cx);
             return Stage::Previewing(at, file.into());
         }
         if let Some(at) = self.created.pop() {
             let path = self.entries[at].rule.plan.path.clone();
-            return Stage::Removing {
+            return Stage::Waiting {
                 id: start_operation(FileOwner::Reload, path, FileOp::Remove, None, cx),
                 until,
             };
@@ -197,6 +237,7 @@ impl Previews {
         if !self.may_create {
             self.excuse_checks();
         }
+        self.fold_parts();
         Stage::Done
     }
 
@@ -219,7 +260,7 @@ impl Previews {
         let missing = self.effects.iter().filter(|(_, effect)| effect.creates().is_some());
         let missing: Vec<_> = missing.map(|(at, _)| &self.entries[*at].rule).collect();
 
-        for (at, effect) in self.effects.iter_mut().filter(|(_, effect)| effect.fails_check()) {
+        for (at, effect) in self.effects.range_mut(..self.count).filter(|(_, effect)| effect.fails_check()) {
             let Fate::Contents(contents) = &effect.fate else { continue };
             let check = self.entries[*at].rule.plan.check.as_deref().unwrap_or_default();
             let needed = missing.iter().find(|rule| {

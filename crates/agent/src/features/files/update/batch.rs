@@ -2,13 +2,16 @@
 //!
 //! Invariant: no contents are overwritten that somebody else has written since they were read.
 
+mod order;
+
 use super::answers::Questions;
 use super::confirmation::{Conclusion, Confirmation, Request};
 use super::evidence::{Doubt, Evidence, ReloadFault};
 use super::preparation::Preparation;
 use super::program::Program;
 use super::sidecars::{Backup, Sidecar};
-use super::steps::{Change, Event, Existing, FileOutcome, Outcome, Step, Target, Task, Trust};
+use super::steps::{Change, Event, Existing, FileOutcome, Outcome, Standing, Step, Target, Task, Trust};
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use villein_core::time::Instant;
 use villein_model::io::{Contents, FileOp};
@@ -39,6 +42,7 @@ pub(super) struct File {
     pub(super) revision: Option<Revision>,
     pub(super) trust: Trust,
     pub(super) existing: Existing,
+    was_read: bool,
     /// What it gets in the present pass over the files.
     next: Option<Replacement>,
     /// What the last pass has taken out of it.
@@ -109,7 +113,7 @@ impl Batch {
     }
 
     pub(super) fn has_new_contents(&self) -> bool {
-        self.files.iter().any(|file| file.next.is_some())
+        self.files.iter().any(|file| file.next.is_some() || file.outcome.is_created)
     }
 
     pub(super) fn has_backups(&self) -> bool {
@@ -173,15 +177,6 @@ impl Batch {
         }
     }
 
-    pub(super) fn next_to_write(&self, from: usize) -> Option<usize> {
-        (from..self.files.len()).find(|at| self.files[*at].next.is_some())
-    }
-
-    pub(super) fn next_to_clean(&self, from: usize) -> Option<usize> {
-        (from..self.files.len())
-            .find(|at| matches!(self.files[*at].backing, Backing::Unused | Backing::Due(_)))
-    }
-
     pub(super) fn first_write(&self, at: usize) -> Write {
         let file = &self.files[at];
         match file.existing {
@@ -230,8 +225,9 @@ impl Batch {
         Written::Done
     }
 
-    pub(super) fn prepare_again(self) -> Preparation {
-        let targets = self.files.into_iter().map(|file| file.target).collect();
+    /// `waiting` are the targets that have not been prepared yet.
+    pub(super) fn prepare_again(self, waiting: VecDeque<Target>) -> Preparation {
+        let targets = self.files.into_iter().map(|file| file.target).chain(waiting).collect();
         Preparation::new(self.task, targets, self.conflicts + 1)
     }
 
@@ -349,6 +345,8 @@ impl Batch {
     pub(super) fn into_outcome(self) -> Outcome {
         let files = self.files.into_iter().map(|file| FileOutcome {
             is_created: file.outcome.is_created && file.contents.is_some(),
+            standing: file.standing(),
+            has_backup: file.outcome.has_backup || !matches!(file.backing, Backing::None),
             contents: file.contents,
             revision: file.revision,
             ..file.outcome
@@ -375,6 +373,9 @@ impl File {
             change: Ok(Change::None),
             fault: None,
             has_kept_new: false,
+            is_refused: false,
+            standing: Standing::Unknown,
+            has_backup: false,
             contents: None,
             is_created: false,
             revision: None,
@@ -386,6 +387,7 @@ impl File {
             revision: None,
             trust: Trust::Untried,
             existing: Existing::Generated,
+            was_read: false,
             next: None,
             displaced: None,
             backing: Backing::None,
@@ -398,6 +400,7 @@ impl File {
         let asked = self.target.loaded.as_ref().and(contents.as_deref());
         self.revision = asked.and_then(|contents| program.revision_in(contents));
         self.contents = contents;
+        self.was_read = true;
     }
 
     pub(super) fn on_backup_found(&mut self, backup: Option<Backup>) {
@@ -434,6 +437,18 @@ impl File {
         if !matches!(self.backing, Backing::Due(_)) {
             self.role = Role::Bystander;
         }
+    }
+
+    /// Leaves it as it is, because `check` has failed.
+    pub(super) fn refuse(&mut self, why: &str) {
+        self.hold(format!("check: {why}"));
+        self.outcome.is_refused = true;
+    }
+
+    /// Takes the result of removing its backup. One that stays only causes another reload.
+    pub(super) fn on_cleaned(&mut self, event: &Event) {
+        self.backing = Backing::None;
+        self.outcome.has_backup = !matches!(event, Event::File(Ok(_)));
     }
 
     pub(super) fn step<'a>(&'a self, write: &'a Write) -> Step<'a> {
@@ -484,9 +499,13 @@ impl File {
             Event::File(Err(why)) => format!("{failure}: {why}"),
             other => unreachable!("{other:?} is no result of a write"),
         };
+        self.give_up(cause, &why);
+    }
+
+    fn give_up(&mut self, cause: &Cause, why: &str) {
         self.next = None;
         self.backing = Backing::Needed;
-        self.fail(cause, &why);
+        self.fail(cause, why);
     }
 
     fn swap(&mut self) -> Replacement {

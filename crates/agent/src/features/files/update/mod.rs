@@ -3,6 +3,7 @@
 //! ```text
 //!  Preparing ──► a preview ends here
 //!      │ read, render and check each file; one that fails keeps its contents
+//!      │ ◄──► Installing: a new file of a mirrored directory, which the checks of later files may need
 //!      ▼
 //!  Examining ──► nothing to do: end          ──► it runs another revision: Repairing, end
 //!      │ is the program running, and with which file?
@@ -45,11 +46,14 @@ pub use self::steps::{
     Change, Event, Existing, FileOutcome, Outcome, Purpose, Rendered, Reply, Step, Target, Task, Trust,
     Wanted,
 };
+pub(crate) use self::steps::{Part, Standing};
 
 use self::batch::{Batch, Cause, Write, Written};
 use self::confirmation::{Conclusion, Confirmation};
 use self::examination::Examination;
 use self::preparation::{Preparation, Prepared};
+use std::collections::VecDeque;
+use std::path::Path;
 use villein_core::time::Instant;
 use villein_model::io::processes::Observation;
 
@@ -71,6 +75,8 @@ pub enum Decision {
 #[expect(clippy::large_enum_variant, reason = "an update keeps it in a box")]
 enum State {
     Preparing(Preparation),
+    /// It writes the last file of the batch. The targets are those that are not prepared yet.
+    Installing(Batch, VecDeque<Target>, Write),
     Examining(Batch, Examination),
     Repairing(Batch, Confirmation),
     Writing(Batch, usize, Write),
@@ -100,12 +106,19 @@ impl Update {
             State::Repairing(_, confirmation)
             | State::Loading(_, confirmation)
             | State::Reverting(_, _, confirmation) => confirmation.step(),
+            State::Installing(batch, _, write) => batch.files[batch.files.len() - 1].step(write),
             State::Writing(batch, at, write) => batch.files[*at].step(write),
             State::Restoring(batch, _, at) | State::Reinstating(batch, _, at) => {
                 batch.files[*at].step(&Write::Replace)
             }
             State::Cleaning(batch, at) => batch.files[*at].step(&Write::RemoveBackup),
         }
+    }
+
+    /// While it waits for contents: the files before that one, each with what it holds.
+    pub(super) fn prepared(&self) -> impl Iterator<Item = (&Path, Standing, Option<&[u8]>)> {
+        let State::Preparing(preparation) = &*self.0 else { unreachable!("the update waits for contents") };
+        preparation.prepared()
     }
 
     /// Whether it wants [observations](Update::observe) during the present step, because workers change while `reload` runs.
@@ -135,10 +148,14 @@ impl Update {
     /// If the event is no result of that step.
     pub fn handle(self, now: Instant, event: Event, program: &mut Program) -> Decision {
         match *self.0 {
-            State::Preparing(preparation) => match preparation.handle(event, program) {
-                Prepared::Partly(preparation) => go_on(State::Preparing(preparation)),
-                Prepared::All(batch) => examine(batch, now),
-            },
+            State::Preparing(preparation) => on_prepared(preparation.handle(event, program), now),
+            State::Installing(mut batch, waiting, write) => {
+                match batch.on_written(batch.files.len() - 1, write, event) {
+                    Written::Next(write) => go_on(State::Installing(batch, waiting, write)),
+                    Written::Done => on_prepared(Preparation::resume(batch, waiting), now),
+                    Written::Conflict => go_on(State::Preparing(batch.prepare_again(waiting))),
+                }
+            }
             State::Examining(batch, mut examination) => match examination.handle(now, event, program) {
                 None => go_on(State::Examining(batch, examination)),
                 Some(evidence) => on_examined(batch, evidence, now, program),
@@ -152,9 +169,9 @@ impl Update {
             },
             State::Writing(mut batch, at, write) => match batch.on_written(at, write, event) {
                 Written::Next(write) => go_on(State::Writing(batch, at, write)),
-                Written::Done => write_from(batch, at + 1, now),
+                Written::Done => write_next(batch, now),
                 // The backups make the update resumable, so the files that were already replaced lose nothing.
-                Written::Conflict => go_on(State::Preparing(batch.prepare_again())),
+                Written::Conflict => go_on(State::Preparing(batch.prepare_again(VecDeque::new()))),
             },
             State::Loading(batch, mut confirmation) => match confirmation.handle(now, event, program) {
                 None => go_on(State::Loading(batch, confirmation)),
@@ -162,7 +179,7 @@ impl Update {
             },
             State::Restoring(mut batch, cause, at) => {
                 batch.files[at].on_swapped(event, &cause, "the previous file could not be restored");
-                restore_from(batch, cause, at + 1, now)
+                restore_next(batch, cause, now)
             }
             State::Reverting(batch, cause, mut confirmation) => {
                 match confirmation.handle(now, event, program) {
@@ -172,7 +189,7 @@ impl Update {
             }
             State::Reinstating(mut batch, cause, at) => {
                 batch.files[at].on_swapped(event, &cause, "the new file could not be kept");
-                reinstate_from(batch, cause, at + 1, now)
+                reinstate_next(batch, cause, now)
             }
             State::Rechecking(batch, cause, mut examination) => {
                 match examination.handle(now, event, program) {
@@ -180,8 +197,10 @@ impl Update {
                     Some(evidence) => on_rechecked(batch, &cause, evidence, now, program),
                 }
             }
-            // A backup that stays only causes another reload.
-            State::Cleaning(batch, at) => clean_from(batch, at + 1),
+            State::Cleaning(mut batch, at) => {
+                batch.files[at].on_cleaned(&event);
+                clean_next(batch)
+            }
         }
     }
 }
@@ -190,12 +209,24 @@ fn go_on(state: State) -> Decision {
     Decision::Continue(Update(state.into()))
 }
 
-fn examine(batch: Batch, now: Instant) -> Decision {
+fn on_prepared(prepared: Prepared, now: Instant) -> Decision {
+    match prepared {
+        Prepared::Partly(preparation) => go_on(State::Preparing(preparation)),
+        Prepared::Interrupted(batch, waiting) => {
+            let write = batch.first_write(batch.files.len() - 1);
+            go_on(State::Installing(batch, waiting, write))
+        }
+        Prepared::All(batch) => examine(batch, now),
+    }
+}
+
+fn examine(mut batch: Batch, now: Instant) -> Decision {
+    batch.keep_listed();
     if batch.task.purpose == Purpose::Preview {
         return Decision::End(batch.into_outcome());
     }
     if !batch.has_program() {
-        return write_from(batch, 0, now);
+        return write_next(batch, now);
     }
 
     // A reload follows new contents in any case, so one answer is enough.
@@ -219,7 +250,7 @@ fn on_examined(mut batch: Batch, evidence: Evidence, now: Instant, program: &mut
     if batch.has_new_contents() || batch.has_backups() && is_reload_useful {
         program.is_repaired |= may_repair;
         batch.stamp(program);
-        return write_from(batch, 0, now);
+        return write_next(batch, now);
     }
     if may_repair {
         program.is_repaired = true;
@@ -231,13 +262,14 @@ fn on_examined(mut batch: Batch, evidence: Evidence, now: Instant, program: &mut
     Decision::End(batch.into_outcome())
 }
 
-fn write_from(batch: Batch, from: usize, now: Instant) -> Decision {
-    if let Some(at) = batch.next_to_write(from) {
+fn write_next(mut batch: Batch, now: Instant) -> Decision {
+    batch.keep_listed();
+    if let Some(at) = batch.next_to_write() {
         let write = batch.first_write(at);
         return go_on(State::Writing(batch, at, write));
     }
     if !batch.has_program() || !batch.has_unloaded() {
-        return clean_from(batch, 0);
+        return clean_next(batch);
     }
     let confirmation = batch.confirmation(now);
     go_on(State::Loading(batch, confirmation))
@@ -246,17 +278,17 @@ fn write_from(batch: Batch, from: usize, now: Instant) -> Decision {
 fn on_loaded(mut batch: Batch, conclusion: Conclusion, now: Instant, program: &mut Program) -> Decision {
     if let Some(cause) = batch.cause_of(&conclusion) {
         batch.plan_restoration(program);
-        return restore_from(batch, cause, 0, now);
+        return restore_next(batch, cause, now);
     }
 
     batch.succeed();
     let is_known = !matches!(conclusion.evidence, Evidence::Unknown(_));
     program.record(conclusion.evidence, now);
-    if is_known { clean_from(batch, 0) } else { Decision::End(batch.into_outcome()) }
+    if is_known { clean_next(batch) } else { Decision::End(batch.into_outcome()) }
 }
 
-fn restore_from(batch: Batch, cause: Cause, from: usize, now: Instant) -> Decision {
-    if let Some(at) = batch.next_to_write(from) {
+fn restore_next(mut batch: Batch, cause: Cause, now: Instant) -> Decision {
+    if let Some(at) = batch.next_to_swap(&cause) {
         return go_on(State::Restoring(batch, cause, at));
     }
     let confirmation = batch.confirmation(now);
@@ -275,7 +307,7 @@ fn on_reverted(
     }
     if batch.may_reinstate(cause.fault, &conclusion.evidence) {
         batch.plan_reinstatement();
-        return reinstate_from(batch, cause, 0, now);
+        return reinstate_next(batch, cause, now);
     }
 
     batch.fail_as_restored(&cause, conclusion.failure.is_some());
@@ -285,11 +317,11 @@ fn on_reverted(
         Evidence::Rejected | Evidence::Died | Evidence::Unknown(_) => false,
     };
     program.record(conclusion.evidence, now);
-    if is_known { clean_from(batch, 0) } else { Decision::End(batch.into_outcome()) }
+    if is_known { clean_next(batch) } else { Decision::End(batch.into_outcome()) }
 }
 
-fn reinstate_from(batch: Batch, cause: Cause, from: usize, now: Instant) -> Decision {
-    if let Some(at) = batch.next_to_write(from) {
+fn reinstate_next(mut batch: Batch, cause: Cause, now: Instant) -> Decision {
+    if let Some(at) = batch.next_to_swap(&cause) {
         return go_on(State::Reinstating(batch, cause, at));
     }
 
@@ -309,14 +341,14 @@ fn on_rechecked(
     program.record(evidence, now);
     if is_stopped {
         batch.succeed();
-        return clean_from(batch, 0);
+        return clean_next(batch);
     }
     batch.fail_as_kept(cause);
     Decision::End(batch.into_outcome())
 }
 
-fn clean_from(batch: Batch, from: usize) -> Decision {
-    match batch.next_to_clean(from) {
+fn clean_next(batch: Batch) -> Decision {
+    match batch.next_to_clean() {
         Some(at) => go_on(State::Cleaning(batch, at)),
         None => Decision::End(batch.into_outcome()),
     }

@@ -1,12 +1,13 @@
-//! The first part of an update: it reads, renders and checks each file, and changes none.
+//! The first part of an update: it reads, renders and checks each file, and changes none that exists.
 //!
 //! Invariant: a file that fails here keeps its contents, and delays no other.
 
 use super::batch::{Batch, File};
 use super::program::Program;
 use super::sidecars::{Backup, Sidecar, check_command};
-use super::steps::{Event, Purpose, Rendered, Step, Target, Task, Wanted};
+use super::steps::{Event, Part, Purpose, Rendered, Standing, Step, Target, Task, Wanted};
 use std::collections::VecDeque;
+use std::path::Path;
 use villein_model::io::{Contents, FileOp};
 use villein_model::render::revision::Revision;
 
@@ -22,6 +23,8 @@ pub(super) struct Preparation {
 #[expect(clippy::large_enum_variant, reason = "it is only returned, and taken apart at once")]
 pub(super) enum Prepared {
     Partly(Preparation),
+    /// The last file of the batch is written now. These targets follow.
+    Interrupted(Batch, VecDeque<Target>),
     All(Batch),
 }
 
@@ -43,11 +46,35 @@ impl Preparation {
         Preparation { batch: Batch::new(task, conflicts), file, stage: Stage::Reading, waiting }
     }
 
+    /// Goes on with the next of these targets.
+    pub(super) fn resume(batch: Batch, mut waiting: VecDeque<Target>) -> Prepared {
+        match waiting.pop_front() {
+            Some(target) => Prepared::Partly(Preparation {
+                batch,
+                file: File::new(target),
+                stage: Stage::Reading,
+                waiting,
+            }),
+            None => Prepared::All(batch),
+        }
+    }
+
+    pub(super) fn prepared(&self) -> impl Iterator<Item = (&Path, Standing, Option<&[u8]>)> {
+        self.batch
+            .files
+            .iter()
+            .map(|file| (&*file.target.plan.path, file.standing(), file.contents.as_deref()))
+    }
+
     pub(super) fn step(&self) -> Step<'_> {
         let target = &self.file.target;
         let path = &target.plan.path;
         let draft = if self.is_preview() { Sidecar::Preview } else { Sidecar::Draft }.beside(path);
         match &self.stage {
+            Stage::Reading if target.part == Part::Directory => {
+                let op = FileOp::Directory { creates: !self.is_preview() };
+                Step::File { path: path.clone(), op, like: None }
+            }
             Stage::Reading => {
                 let op = if self.is_preview() { FileOp::Peek } else { FileOp::Read };
                 Step::File { path: path.clone(), op, like: Some(target) }
@@ -76,16 +103,13 @@ impl Preparation {
             return Prepared::Partly(Preparation { stage, ..self });
         }
 
-        let Preparation { mut batch, file, mut waiting, .. } = self;
+        let Preparation { mut batch, file, waiting, .. } = self;
+        let is_written_early = file.is_written_early();
         batch.files.push(file);
-        match waiting.pop_front() {
-            Some(target) => Prepared::Partly(Preparation {
-                batch,
-                file: File::new(target),
-                stage: Stage::Reading,
-                waiting,
-            }),
-            None => Prepared::All(batch),
+        if is_written_early {
+            Prepared::Interrupted(batch, waiting)
+        } else {
+            Preparation::resume(batch, waiting)
         }
     }
 
@@ -98,7 +122,9 @@ impl Preparation {
         match (std::mem::replace(&mut self.stage, Stage::Reading), event) {
             (Stage::Reading, Event::File(Ok(contents))) => {
                 self.file.on_read(contents, program);
-                let has_backups = self.batch.task.reload.is_some() && !self.is_preview();
+                let has_backups = self.batch.task.reload.is_some()
+                    && !self.is_preview()
+                    && self.file.target.part != Part::Directory;
                 Some(if has_backups { Stage::ReadingBackup } else { Stage::Rendering { is_own: false } })
             }
             (Stage::ReadingBackup, Event::File(Ok(backup))) => {
@@ -114,7 +140,7 @@ impl Preparation {
             }
             (Stage::Checking, Event::Ran(result)) => {
                 if let Err(why) = result {
-                    self.file.hold(format!("check: {why}"));
+                    self.file.refuse(&why);
                 }
                 Some(Stage::RemovingDraft)
             }

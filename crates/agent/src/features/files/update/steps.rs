@@ -45,6 +45,30 @@ pub struct Target {
     pub(crate) loaded: Option<RevisionSource>,
     pub(crate) ownership: Option<Ownership>,
     pub(crate) is_in_place: bool,
+    pub(crate) part: Part,
+}
+
+/// What a target has to do with mirrored directories.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    Alone,
+    /// It is such a directory. An update only creates it.
+    Directory,
+    /// It is a file in one.
+    Mirrored,
+    /// Its contents may name such files.
+    Listing,
+}
+
+/// Whether a file is on the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// It has not been read.
+    Unknown,
+    Absent,
+    /// It is new, and is removed again if its program does not load it.
+    Provisional,
+    Present,
 }
 
 /// What the driver must do. Each step has one [`Event`] as its result.
@@ -173,6 +197,7 @@ pub struct Outcome {
 
 /// What an update has done with one file.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct FileOutcome {
     /// The file.
     pub path: PathBuf,
@@ -182,6 +207,11 @@ pub struct FileOutcome {
     pub(crate) fault: Option<ReloadFault>,
     /// Whether the new contents have stayed despite that error.
     pub(crate) has_kept_new: bool,
+    /// Whether its `check` is the cause of that error.
+    pub(crate) is_refused: bool,
+    pub(crate) standing: Standing,
+    /// Whether a later update may still restore other contents.
+    pub(crate) has_backup: bool,
     /// What it holds now.
     pub(crate) contents: Option<Vec<u8>>,
     /// Whether that is a file which did not exist before.
@@ -204,7 +234,7 @@ pub enum Change {
 impl Target {
     /// A file without `loaded`, an owner or `in_place`.
     pub fn new(plan: Plan) -> Target {
-        Target { plan, loaded: None, ownership: None, is_in_place: false }
+        Target { plan, loaded: None, ownership: None, is_in_place: false, part: Part::Alone }
     }
 
     pub(crate) fn of(rule: &FileRule) -> Target {
@@ -213,6 +243,7 @@ impl Target {
             loaded: rule.loaded.clone(),
             ownership: rule.ownership.clone(),
             is_in_place: rule.is_in_place(),
+            part: if rule.is_mirror() { Part::Directory } else { Part::Alone },
         }
     }
 }
