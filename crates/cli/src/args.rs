@@ -10,6 +10,7 @@ mod duties;
 mod expel;
 mod hosts;
 mod instances;
+mod jobs;
 mod join;
 mod kinds;
 mod kv;
@@ -25,6 +26,7 @@ pub(crate) use self::expel::ExpelArgs;
 pub use self::hosts::{DrainArgs, ExecArgs};
 pub use self::instances::ServicesArgs;
 pub(crate) use self::instances::{DeregisterArgs, FromConsulArgs, RegisterArgs};
+pub(crate) use self::jobs::JobsArgs;
 pub use self::join::JoinArgs;
 pub(crate) use self::join::TokenArgs;
 use self::kinds::Kinds;
@@ -117,6 +119,8 @@ commands! {
     Info(InfoArgs) = "info",
     /// Set up the voters of a cluster, and print a join token
     Init(InitArgs) = "init",
+    /// List scheduled jobs with their last and next run, or start one
+    Jobs(JobsArgs) = "jobs",
     /// Join the agent to a cluster
     Join(JoinArgs) = "join",
     /// Generate a new encryption key

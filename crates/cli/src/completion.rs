@@ -18,6 +18,7 @@ pub(crate) enum Source {
     Hosts,
     Services,
     Duties,
+    Jobs,
     /// Whatever `help` explains: commands, topics and the codes of problems.
     Help,
     /// A verb that may stand in the place of a name.
@@ -87,6 +88,7 @@ fn of_flag(command: &str, flag: &[u8]) -> Option<&'static [Source]> {
         (_, b"node") | ("duties", b"to") | ("voters", b"from") => &[Source::Hosts],
         (_, b"service") | ("services", b"dismiss") => &[Source::Services],
         ("duties", b"move" | b"dismiss" | b"ended") => &[Source::Duties],
+        ("jobs", b"run") => &[Source::Jobs],
         _ => return None,
     })
 }
@@ -98,6 +100,7 @@ fn of_argument(command: &str, earlier: &[&[u8]]) -> Option<&'static [Source]> {
             &[Source::Hosts]
         }
         ("services", _) => &[Source::Services],
+        ("jobs", _) => &[Source::Jobs],
         ("duties", []) => &[Source::Duties, Source::Verb("move")],
         ("duties", _) => &[Source::Duties],
         _ => return None,

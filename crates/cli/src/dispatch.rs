@@ -358,6 +358,7 @@ impl Shell {
             Invocation::FromConsul(args) => commands::from_consul::run(&args, out),
             Invocation::Info(args) => commands::info::run(&args, Terminal::of_output(), out),
             Invocation::Init(args) => commands::voters::init(&args, out),
+            Invocation::Jobs(args) => commands::jobs::run(&args, out),
             Invocation::Join(args) => commands::join::run(&args, self.persona(), out),
             Invocation::Keygen => commands::keygen::run(out),
             Invocation::Keys(args) => commands::keys::run(&args, out),

@@ -235,8 +235,12 @@ Exits with the status of COMMAND, or 128 plus the number of the signal that
 killed it, but never with 0 if the lease was lost while COMMAND ran. With -try
 or -timeout, exits with 75 if the lock is not available.
 
-To run a nightly job on only one host, put this line into /etc/cron.d on each:
-  0 3 * * * root villein lock -try -quiet -at-least=1m backup -- /opt/backup.sh";
+To run a command on a schedule, use the setting \"jobs\": see 'villein jobs -help'.";
+
+pub(crate) const JOBS_NOTES: &str = "\
+A job runs on one of the hosts that have it in their configuration:
+  {\"jobs\": [{\"name\": \"backup\", \"schedule\": \"0 3 * * *\", \"run\": \"backup\"}]}
+'villein why NAME' shows its last runs.";
 
 /// Text of `duties -help` below its flags.
 pub(crate) const DUTIES_NOTES: &str = "\

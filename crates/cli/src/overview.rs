@@ -9,7 +9,7 @@ use crate::help::MANUAL;
 const TASKS: [(&str, &[&str]); 7] = [
     ("Check the cluster", &["status", "doctor", "members", "why", "notify-test"]),
     ("Run services", &["services", "drain", "register", "deregister", "compose", "render"]),
-    ("Coordinate hosts", &["duties", "lock", "kv", "exec", "event", "query", "wait"]),
+    ("Coordinate hosts", &["duties", "jobs", "lock", "kv", "exec", "event", "query", "wait"]),
     ("Set up a cluster", &["agent", "init", "token", "join", "validate", "reload", "config", "from-consul"]),
     ("Manage hosts", &["tags", "voters", "leave", "force-leave"]),
     ("Manage encryption", &["keys", "keygen", "expel"]),

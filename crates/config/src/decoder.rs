@@ -358,6 +358,7 @@ impl Decoder {
             (Slot::Duties(place), Json::List(items)) => self.records(name, items, place),
             (Slot::KvTokens(place), Json::List(items)) => self.records(name, items, place),
             (Slot::Tls(place), Json::List(items)) => self.records(name, items, place),
+            (Slot::Jobs(place), Json::List(items)) => self.records(name, items, place),
             (Slot::SiteChecks(place), Json::List(items)) => self.records(name, items, place),
             (Slot::EncryptedPrefixes(place), Json::List(items)) => self.records(name, items, place),
             (Slot::KvKeys(place), Json::List(items)) => self.records(name, items, place),
@@ -421,6 +422,7 @@ impl Decoder {
             | Slot::Checks(_)
             | Slot::Duties(_)
             | Slot::Tls(_)
+            | Slot::Jobs(_)
             | Slot::SiteChecks(_)
             | Slot::EncryptedPrefixes(_)
             | Slot::KvKeys(_)

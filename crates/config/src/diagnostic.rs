@@ -95,6 +95,7 @@ pub fn key_errors(file: &File) -> Vec<Diagnostic> {
     errors.extend(super::entry::encrypted_prefix::errors(file));
     errors.extend(entries(&file.tls, super::entry::tls::parse).errors);
     errors.extend(duty::validate(file).errors);
+    errors.extend(super::entry::job::all(&file.jobs).errors);
     errors.extend(entries(&file.services, service::parse).errors);
     errors.extend(allowed(file).err().map(|(at, why)| Diagnostic::fatal(format!("exec.allow[{at}]"), why)));
     errors.extend(

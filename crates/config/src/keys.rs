@@ -177,6 +177,8 @@ record! {
         lease_time_ns: Duration { key: "lease_time", default: "5s" },
         /// Duties this host can run; a duty is a singleton that fails over between hosts
         duties: Duties { reload: true } needs VOTERS,
+        /// Scheduled jobs this host may run; each scheduled run happens on one of the hosts that have the job
+        jobs: Jobs { reload: true },
         /// Directory for runtime state that lasts until reboot; it lets the agent restart without a failover
         run_dir: Path { default: "$RUNTIME_DIRECTORY, or /run/villein" },
         /// Allow this host to be chosen as a voter after 'villein init'; a voter also needs a snapshot
@@ -428,6 +430,25 @@ record! {
         key: Secret {},
         /// Encrypt new values with this key; the other keys of the prefix only decrypt
         encrypts: Flag { default: "false" },
+    }
+}
+
+record! {
+    /// Scheduled job, as it is written in the configuration.
+    RawJob:
+    "Jobs": {
+        /// Name of the job and of its lock; must be the same on all hosts that may run it
+        name: Text {},
+        /// When it runs, as the five fields of cron: minute, hour, day of the month, month and day of the week
+        schedule: Text {},
+        /// Time zone of the schedule, such as Europe/Berlin
+        time_zone: Text { default: "UTC" },
+        /// Command that does the work; an exit status other than 0 is a failure
+        run: Text {},
+        /// User who runs the command
+        user: Text { default: "the agent's user" },
+        /// Time after which the command is stopped, and the run counts as failed
+        timeout_ns: Duration { key: "timeout", default: "no limit" },
     }
 }
 

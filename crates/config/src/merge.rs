@@ -105,6 +105,7 @@ fn merge_slots(merged: &mut File, later: &mut File, typed: bool) {
             (Slot::Duties(place), Slot::Duties(value)) => place.append(value),
             (Slot::KvTokens(place), Slot::KvTokens(value)) => place.append(value),
             (Slot::Tls(place), Slot::Tls(value)) => place.append(value),
+            (Slot::Jobs(place), Slot::Jobs(value)) => place.append(value),
             (Slot::SiteChecks(place), Slot::SiteChecks(value)) => place.append(value),
             (Slot::EncryptedPrefixes(place), Slot::EncryptedPrefixes(value)) => place.append(value),
             (Slot::KvKeys(place), Slot::KvKeys(value)) => place.append(value),

@@ -51,7 +51,8 @@ impl Origins {
     pub fn copies(&self) -> Vec<Problem> {
         let files = self.duplicates(|file| &file.files);
         let (checks, duties) = (self.duplicates(|file| &file.checks), self.duplicates(|file| &file.duties));
-        [files, checks, duties, self.duplicates(|file| &file.services)].concat()
+        [files, checks, duties, self.duplicates(|file| &file.services), self.duplicates(|file| &file.jobs)]
+            .concat()
     }
 
     fn duplicates<E: Entry>(&self, list: fn(&File) -> &Vec<E>) -> Vec<Problem> {

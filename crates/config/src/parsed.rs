@@ -15,6 +15,7 @@ use super::entry::service::{self, ServiceRule};
 use super::entry::{consul, encrypted_prefix, entries, tls};
 use super::raw::File;
 use super::{Changes, Discover, Facility, HostFacts, LogFormat, Machine, ServiceManager, values};
+use crate::entry::job;
 use crate::entry::site_check;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -119,6 +120,7 @@ pub struct Dynamic {
     pub services: Vec<ServiceRule>,
     pub docker: Option<DockerRule>,
     pub duties: Vec<DutyRule>,
+    pub jobs: Vec<job::JobRule>,
     pub exec: Allowed,
     pub rpc_changes: Changes,
     pub allows_unencrypted_join: bool,
@@ -331,6 +333,7 @@ impl Dynamic {
                 .collect(),
             store_id: values::store_id(file)?,
             duties: duty::validate_merged(file).map(|()| duty::rules(&file.duties, scope))?,
+            jobs: job::rules(file)?,
             services: services?,
             configured_key: values::configured_key(file),
             away_time: values::away_time(file),

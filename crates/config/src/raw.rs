@@ -5,8 +5,8 @@
 
 use super::entry::handler::HandlerSpec;
 pub use super::keys::{
-    File, RawCheck, RawDuty, RawEncryptedPrefix, RawFile, RawKvKey, RawKvToken, RawService, RawServiceCheck,
-    RawSiteCheck, RawTls,
+    File, RawCheck, RawDuty, RawEncryptedPrefix, RawFile, RawJob, RawKvKey, RawKvToken, RawService,
+    RawServiceCheck, RawSiteCheck, RawTls,
 };
 use super::lint::needs::Need;
 use std::path::PathBuf;
@@ -82,6 +82,8 @@ pub enum Slot<'a> {
     Checks(&'a mut Vec<RawCheck>),
     /// List of duties that this host offers; later ones are appended.
     Duties(&'a mut Vec<RawDuty>),
+    /// List of jobs that this host may run; later ones are appended.
+    Jobs(&'a mut Vec<RawJob>),
     /// List of services that this host offers; later ones are appended.
     Services(&'a mut Vec<RawService>),
     /// List of checks within one service.
@@ -111,6 +113,7 @@ impl Slot<'_> {
             Slot::ServiceChecks(list) => Some(list.len()),
             Slot::KvTokens(list) => Some(list.len()),
             Slot::Tls(list) => Some(list.len()),
+            Slot::Jobs(list) => Some(list.len()),
             Slot::SiteChecks(list) => Some(list.len()),
             Slot::EncryptedPrefixes(list) => Some(list.len()),
             Slot::KvKeys(list) => Some(list.len()),
@@ -164,6 +167,7 @@ macro_rules! field {
     (ServiceChecks) => { Vec<RawServiceCheck> };
     (KvTokens) => { Vec<RawKvToken> };
     (Tls) => { Vec<RawTls> };
+    (Jobs) => { Vec<RawJob> };
     (SiteChecks) => { Vec<RawSiteCheck> };
     (EncryptedPrefixes) => { Vec<RawEncryptedPrefix> };
     (KvKeys) => { Vec<RawKvKey> };

@@ -370,8 +370,9 @@ pub fn conflicts(file: &File) -> Vec<Problem> {
     ];
     let conflicts = conflicts.into_iter().filter_map(|(key, reason)| Some((key.to_owned(), reason?)));
     let conflicts = conflicts.map(|(key, reason)| Problem { key, reason, ..Problem::default() });
-    let of_entries =
-        super::entry::tls::unmatched(file).chain(super::entry::encrypted_prefix::conflicts(file));
+    let of_entries = super::entry::tls::unmatched(file)
+        .chain(super::entry::encrypted_prefix::conflicts(file))
+        .chain(super::entry::job::conflicts(file));
     conflicts.chain(of_entries.map(Problem::from)).collect()
 }
 

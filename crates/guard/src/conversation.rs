@@ -4,7 +4,7 @@
 
 use super::{GuardInput, Input};
 use villein_config::guard::Nanos;
-use villein_config::guard::protocol::GuardStatus;
+use villein_config::guard::protocol::{GuardStatus, RunReport};
 use villein_core::text::Text;
 use villein_rpc::request::{Lock, LockState, Request, Stop};
 use villein_rpc::response::{Held, LeaseRecord};
@@ -70,6 +70,13 @@ impl Conversation {
     pub fn report(&mut self, name: Text, status: &GuardStatus) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.session.ask(&status.request(name), &mut bytes);
+        bytes
+    }
+
+    /// Reports the stage of a job's run. The agent answers with an order.
+    pub fn report_run(&mut self, name: Text, report: RunReport) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.session.ask(&report.request(name), &mut bytes);
         bytes
     }
 

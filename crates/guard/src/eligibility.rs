@@ -400,6 +400,7 @@ impl GuardState {
                 self.candidacy.required_passes = 0;
             }
             GuardOrder::Probe(is_on) => self.addresses.probe(is_on && self.phase.is_requesting()),
+            GuardOrder::Run(order) => self.on_run_order(now, order, out),
             GuardOrder::Announce => self.addresses.announce_again(),
             GuardOrder::Observe(has_leader) => self.reachability.restart(has_leader),
             GuardOrder::Ended(terms) => self.overlaps.record(terms),

@@ -54,6 +54,7 @@ impl GuardState {
         } else if self.wishes.is_duty {
             self.on_run_exited(now, work, status, out);
         } else {
+            self.on_job_exited(status);
             // A shell does not wait for `>(gzip >backup.gz)`, so a signal now would truncate the job's output.
             self.checks.cancel(out);
             self.outlast_command(

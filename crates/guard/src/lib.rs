@@ -1,5 +1,5 @@
 //! An implementation detail of Villein: the guard, the process that supervises a job while this host holds a lease.
-//! `villein lock` has one, and so does each duty of the configuration.
+//! `villein lock` has one, and so does each duty of the configuration, and each run of a scheduled job.
 //!
 //! [`GuardMachine`] decides when the guard asks for the lease, what it starts, stops and prints, and when it releases the
 //! lease. It reads no clock and starts no process; `driver` and the simulator perform its actions.
@@ -11,6 +11,7 @@
 //! | `lease`, `agent_link` | How the guard reacts to its agent. |
 //! | `eligibility`, `checks`, `retry` | Whether this host can run the job, and when it tries again. |
 //! | `jobs` | What follows each step of the work. |
+//! | `run` | When the command of a scheduled job may start, and what its outcome is. |
 //! | `stopping`, `termination` | How the work is stopped. |
 //! | `addresses` | What the kernel holds. |
 //! | `reachability` | Whether the addresses of another leader answer. |
@@ -34,6 +35,7 @@ mod overlaps;
 mod phase;
 mod reachability;
 mod retry;
+mod run;
 mod state;
 mod stopping;
 mod termination;

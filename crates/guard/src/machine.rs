@@ -4,7 +4,7 @@ use super::checks::{CheckFailure, CheckKind};
 use super::phase::Command;
 use super::{Action, AddressHolder, GuardState, Input};
 use villein_config::guard::protocol::{
-    CheckMethod, DutySpec, GuardOrder, GuardSettings, GuardStatus, REVISION,
+    CheckMethod, DutySpec, GuardOrder, GuardSettings, GuardStatus, REVISION, RunReport,
 };
 use villein_config::guard::{GuardSpec, Nanos};
 use villein_core::text::Text;
@@ -42,6 +42,8 @@ pub enum GuardAction {
     Kernel(KernelRequest),
     /// Send this to the agent.
     Status(GuardStatus),
+    /// Send this to the agent.
+    Report(RunReport),
 }
 
 /// The state machine of a guard.
@@ -53,6 +55,8 @@ pub struct GuardMachine {
     work: Option<u64>,
     /// The status that the current agent has got last.
     reported: Option<GuardStatus>,
+    /// The same for the run of a job.
+    reported_run: Option<RunReport>,
     grants: u64,
 }
 
@@ -71,6 +75,7 @@ impl GuardMachine {
             request: spec.request(name),
             work,
             reported: None,
+            reported_run: None,
             grants: 0,
         }
     }
@@ -87,6 +92,7 @@ impl GuardMachine {
         let input = input.into();
         if matches!(input, GuardInput::Basic(Input::Connected) | GuardInput::Order(GuardOrder::Ping)) {
             self.reported = None;
+            self.reported_run = None;
         }
         self.grants += u64::from(matches!(input, GuardInput::Basic(Input::Lease(LeaseRecord::Held(_)))));
         let mut basic_actions = Vec::new();
@@ -98,6 +104,10 @@ impl GuardMachine {
         {
             self.reported = Some(status.clone());
             actions.push(GuardAction::Status(status));
+        }
+        if self.reported_run != self.state.run.report {
+            self.reported_run = self.state.run.report;
+            actions.extend(self.reported_run.map(GuardAction::Report));
         }
         actions.extend(basic_actions.into_iter().map(GuardAction::Basic));
         actions

@@ -31,7 +31,7 @@ pub(super) enum Phase {
     Active { lease: Held, step: Step },
     /// The guard stops all processes, and removes its addresses and routes.
     Stopping(Stopping),
-    /// Nothing runs any more, but `-at-least` keeps the lease until this time.
+    /// Nothing runs any more, but `-at-least` keeps the lease until this time. So does a job whose outcome is not stored yet.
     Lingering { lease: Held, until: Nanos, next: NextStep },
     /// The guard has released the lease, or withdrawn its request, and waits for the agent's confirmation.
     Releasing { lease: Option<Held>, since: Nanos, next: NextStep },
@@ -137,6 +137,12 @@ pub(super) enum Step {
     Preparing,
     /// The lease is recorded. The guard stays here only while the lease has no time left.
     Prepared,
+    /// The agent claims the run of a scheduled job.
+    Claiming {
+        since: Nanos,
+    },
+    /// The claim is stored. The guard stays here only while the lease has no time left.
+    Claimed,
     /// `-fence` runs.
     Fencing,
     /// `-fence` has succeeded. The guard stays here only while the lease has no time left.

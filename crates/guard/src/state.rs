@@ -9,6 +9,7 @@ use super::log::Log;
 use super::overlaps::Overlaps;
 use super::phase::{Command, NextStep, Phase, Step};
 use super::reachability::Reachability;
+use super::run::Run;
 use super::termination::Deadlines;
 use super::{Action, AddressHolder, GuardInput, Input, Job, LOST, NOT_NOW, SECOND};
 use villein_config::guard::protocol::{DutySpec, GuardSettings};
@@ -45,6 +46,7 @@ pub struct GuardState {
     pub(super) addresses: AddressHolder,
     pub(super) reachability: Reachability,
     pub(super) overlaps: Overlaps,
+    pub(super) run: Run,
     /// Requests to the kernel that the last input has caused.
     pub(super) requests: Vec<KernelRequest>,
     pub(super) log: Log,
@@ -94,6 +96,7 @@ impl GuardState {
             addresses: AddressHolder::new(group),
             reachability: Reachability::default(),
             overlaps: Overlaps::default(),
+            run: Run::default(),
             requests: Vec::new(),
             log: Log::default(),
             settings,
@@ -195,6 +198,7 @@ impl GuardState {
         }
         // The driver reports that no process is left before it reports the time, so a finished job gets no warning.
         self.poll_finish_deadline(now, out);
+        self.poll_run_deadline(now, out);
         if self.log.reason_deadline().is_some_and(|deadline| now >= deadline) {
             self.log.print_missed_renewal(self.agent.is_connected());
         }
@@ -238,6 +242,7 @@ impl GuardState {
             .min(self.check_deadline())
             .min(self.log.reason_deadline().unwrap_or(Nanos::MAX))
             .min(self.wait_deadline())
+            .min(self.run_deadline())
             .min(self.eligibility_deadline())
             .min(self.reachability_deadline())
             .min(self.addresses.deadline());

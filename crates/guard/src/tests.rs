@@ -1,5 +1,6 @@
 mod duty;
 mod leftovers;
+mod run;
 
 use super::*;
 use proptest::prelude::*;
@@ -64,9 +65,9 @@ impl World {
         world
     }
 
-    fn give(&mut self, input: Input) {
+    fn give(&mut self, input: impl Into<GuardInput>) {
         let mut out = Vec::new();
-        self.guard.handle(self.now, input, &mut out);
+        self.guard.step(self.now, input.into(), &mut out);
         let (mut killed, mut next) = (Vec::new(), Vec::new());
         for action in out {
             match &action {

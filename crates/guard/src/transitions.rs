@@ -80,8 +80,9 @@ impl GuardState {
     /// tick stops the guard.
     pub(super) fn take_next_step(&mut self, now: Nanos, out: &mut Vec<Action>) {
         match self.phase.step() {
+            Some(Step::Prepared) if self.wishes.is_job => self.claim_run(now),
             Some(Step::Prepared) if self.wishes.has_fence => self.start_fence(now, out),
-            Some(Step::Prepared | Step::Fenced) => self.start_work(now, out),
+            Some(Step::Prepared | Step::Claimed | Step::Fenced) => self.start_work(now, out),
             _ => {}
         }
     }
@@ -106,6 +107,7 @@ impl GuardState {
             !self.wishes.has_fence || matches!(step, Step::Fenced | Step::Placing { .. }),
             "`-fence` precedes the work"
         );
+        debug_assert!(!self.wishes.is_job || *step == Step::Claimed, "a job runs only under its claim");
         self.history.last_start = now;
         self.wait_until = None;
         self.addresses.hold(lease.until);
@@ -225,7 +227,7 @@ impl GuardState {
         }));
     }
 
-    /// Everything has stopped. Releases the lease, unless `-at-least` keeps it.
+    /// Everything has stopped. Releases the lease, unless `-at-least` or the report of a job keeps it.
     pub(super) fn finish_stopping(&mut self, now: Nanos, out: &mut Vec<Action>) {
         let Phase::Stopping(stopping) = &self.phase else { return };
         debug_assert!(self.is_clean(), "the record of the work is cleared only when nothing of it remains");
@@ -234,8 +236,8 @@ impl GuardState {
         }
         let next = stopping.next;
         let will_exit = matches!(next, NextStep::Exit(_));
-        let until = self.history.last_start + self.history.min_hold;
-        match &stopping.lease {
+        let until = self.end_run(now).unwrap_or(self.history.last_start + self.history.min_hold);
+        match self.held() {
             Some(lease) if will_exit && now < until.min(lease.until) => {
                 self.enter(Phase::Lingering { lease: lease.clone(), until, next });
             }
@@ -293,7 +295,7 @@ impl GuardState {
         self.phase = next;
     }
 
-    fn set_step(&mut self, next: Step) {
+    pub(super) fn set_step(&mut self, next: Step) {
         debug_assert!(self.phase.is_active(), "work advances only under a lease");
         if let Phase::Active { step, .. } = &mut self.phase {
             *step = next;

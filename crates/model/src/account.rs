@@ -9,7 +9,7 @@ use xxhash_rust::xxh64::xxh64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Account {
-    /// The generated files of this agent.
+    /// The generated files and the jobs of this agent.
     Templates,
     /// Clients that may do everything.
     Operator,

@@ -20,6 +20,7 @@ pub mod floating;
 pub mod host;
 pub mod https;
 pub mod io;
+pub mod jobs;
 pub mod join_token;
 pub mod kv;
 pub mod leaders;

@@ -228,6 +228,11 @@ impl Client {
         self.call_within(&Request::MoveDuty(request), None)
     }
 
+    /// Starts a job, and waits until a host has claimed the run.
+    pub fn run_job(&mut self, name: Text) -> Result<crate::jobs::JobRun, RpcError> {
+        self.call_within(&Request::RunJob(crate::jobs::RunJob { name }), None)
+    }
+
     /// Changes the voters, and waits until the agent reports the outcome.
     pub fn change_voters(&mut self, request: ChangeVoters) -> Result<VotersChanged, RpcError> {
         self.call_within(&Request::ChangeVoters(request), None)

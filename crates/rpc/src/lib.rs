@@ -29,6 +29,7 @@ pub mod enrollment;
 pub mod expel;
 pub mod framing;
 pub mod instances;
+pub mod jobs;
 pub mod kv;
 pub mod listener;
 pub mod outline;

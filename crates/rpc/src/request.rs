@@ -204,6 +204,12 @@ requests! {
     Audit(Doctor) = "audit" => Body,
     /// `reload`: the effect of the configuration on disk, and unless that is harmful, a reload.
     Reload(crate::reload::Reload) = "reload" => Body,
+    /// `jobs`: the jobs that Villein starts, with their last runs.
+    Jobs = "jobs" => Body,
+    /// `run-job`: start a job now, and wait until one of its hosts has claimed the run.
+    RunJob(crate::jobs::RunJob) = "run-job" => Body,
+    /// `job-report`: the guard of a job reports the stage of its run. The agent's orders follow as with `guard-status`.
+    JobReport(crate::jobs::JobReport) = "job-report" => Header,
 }
 
 records! {

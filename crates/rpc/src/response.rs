@@ -244,6 +244,10 @@ replies! {
     Margin(crate::voters::Margin),
     /// Reply to `expel`.
     Expelled(crate::expel::Expelled),
+    /// Reply to `jobs`.
+    Jobs(crate::jobs::Jobs),
+    /// Reply to `run-job`.
+    JobRun(crate::jobs::JobRun),
 }
 
 /// Reasons why an agent cannot know all members.

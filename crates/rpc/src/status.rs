@@ -1,5 +1,6 @@
 //! The answer of `status`: the health of the cluster or of one member. Serf agents do not support it.
 
+use crate::jobs::JobRun;
 use crate::table::records;
 use crate::text::Text;
 
@@ -74,12 +75,24 @@ records! {
 
     /// A scheduled job.
     pub struct JobStatus {
-        /// The name of the service that watches it.
+        /// The name of its entry of `jobs`, or of the service that watches it.
         pub name: Text = "Name",
-        /// `healthy`, `overdue` or `unknown`.
+        /// `healthy`, `failed`, `overdue` or `unknown`.
         pub health: Text = "Health",
         /// The health of each instance of that service.
         pub hosts: Vec<HostHealth> = "Hosts",
+        /// Its schedule. This and the following fields are empty unless Villein starts the job.
+        pub schedule: Text = "Schedule" unless "",
+        /// The time zone of the schedule.
+        pub zone: Text = "Zone" unless "",
+        /// The instant of its next run, in seconds since 1970. It is in the past while that run is late.
+        pub next: i64 = "Next" unless 0,
+        /// Its last runs, the newest first.
+        pub runs: Vec<JobRun> = "Runs" unless Vec::<JobRun>::new(),
+        /// What is wrong, as the words that follow its name.
+        pub problem: Text = "Problem" unless "",
+        /// The remedy for that.
+        pub remedy: Text = "Remedy" unless "",
     }
 
     /// The result of a check that concerns one host.

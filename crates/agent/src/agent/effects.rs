@@ -6,17 +6,19 @@ use super::Agent;
 use crate::cx::effect::{Effect, ReplyTo, Transition};
 use crate::cx::file_stamps::FileKey;
 use crate::cx::part;
-use crate::cx::request::{KvAnswer, KvClient, Response};
+use crate::cx::request::{JobsClient, KvAnswer, KvClient, Response};
 use crate::cx::state_file::StateFiles;
-use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, store};
+use crate::features::{cluster, dns, duties, exec, files, handlers, health, instances, jobs, store};
 use crate::io::{Outbox, SyncTarget};
 use crate::monitor::config::Setback;
 use crate::ops::reload::Answer;
+use crate::ops::status;
 use std::path::Path;
 use villein_config::entry::service::ServiceRule;
 use villein_core::command::{Command, CommandId};
 use villein_core::crypto::Keyring;
 use villein_core::member::Status;
+use villein_core::store::kv;
 use villein_core::text::Text;
 use villein_core::{catalog, io as node_io};
 use villein_model::service::check_state::CheckState;
@@ -147,7 +149,19 @@ impl Agent {
             KvClient::Files(scope) => self.send(files::Input::Value(&scope, answer.outcome), out),
             KvClient::Mirror(path) => self.send(files::Input::Confirmed(&path, answer.outcome), out),
             KvClient::Preview(scope) => self.answer_preview(Answer::Value(&scope, answer.outcome), out),
+            KvClient::Jobs(client) => self.on_job_records(client, answer.outcome, out),
             KvClient::Recheck => unreachable!("the store feature keeps that answer"),
+        }
+    }
+
+    fn on_job_records(&mut self, client: JobsClient, outcome: kv::Outcome, out: &mut Outbox) {
+        match client {
+            JobsClient::Key { name, number } => self.send(jobs::Input::Stored(&name, number, outcome), out),
+            JobsClient::Scan => self.send(jobs::Input::Scanned(outcome), out),
+            JobsClient::List(id) => with_cx!(self, out, |cx| status::jobs::respond(id, &outcome, cx)),
+            JobsClient::Status => with_cx!(self, out, |cx| {
+                self.parts.status.on_jobs(&outcome, &mut self.parts.doctor, view!(self), cx);
+            }),
         }
     }
 
@@ -222,6 +236,7 @@ impl Agent {
                     self.send(instances::Input::HostShutsDown, out);
                 }
                 self.send_to_store(store::Input::Depart(departure), out);
+                self.send(jobs::Input::Stop, out);
                 self.send(duties::Input::Depart(departure), out);
                 self.propagate_duties_stopped(out);
             }

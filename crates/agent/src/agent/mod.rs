@@ -197,7 +197,8 @@ impl Agent {
         // Recordings depend on this order: a new seed goes at the end.
         let [node_seed, discovery, healing, events, doctor, leases, why, catalog_seed, index, store, exec] =
             std::array::from_fn(|_| rng.seed());
-        let seeds = Seeds { discovery, healing, events, leases, store, exec, files: rng.seed() };
+        let seeds =
+            Seeds { discovery, healing, events, leases, store, exec, files: rng.seed(), jobs: rng.seed() };
         let features = Features::new(&mut settings, &snapshot, &seeds, now);
         let file_stamps = FileStamps::new(&snapshot);
         let node = create_node(&settings, node_seed, snapshot, now);

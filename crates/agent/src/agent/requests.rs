@@ -8,10 +8,11 @@ use crate::cx::request::{
     InstanceChange as Change, KeptChecks, KvClient, Request, RequestId, RequestKind, Response,
 };
 use crate::features::cluster::EnrollmentChange;
-use crate::features::{cluster, duties, exec, files, health, instances, store};
+use crate::features::{cluster, duties, exec, files, health, instances, jobs, store};
 use crate::io::Outbox;
 use crate::ops::config;
 use crate::ops::doctor::Examination;
+use crate::ops::status;
 use villein_core::command::{CommandError, Reply};
 use villein_core::text::Text;
 use villein_core::time::Instant;
@@ -68,6 +69,9 @@ impl Agent {
             Body::Ended(body) => self.send(duties::Input::ConfirmEnded(id, &body.name), out),
             Body::MoveDuty(body) => self.send(duties::Input::Move(id, body), out),
             Body::DismissMoves(body) => self.send(duties::Input::DismissMoves(id, &body.name), out),
+            Body::Jobs => with_cx!(self, out, |cx| status::jobs::list(id, cx)),
+            Body::RunJob(body) => self.send(jobs::Input::Run(id, &body.name), out),
+            Body::JobReport(body) => self.send(jobs::Input::Guard(id, body), out),
             Body::NotifyTest => with_cx!(self, out, |cx| self.parts.alerts.send_test(id, cx)),
             Body::Voters => self.send_to_store(store::Input::List(id), out),
             Body::ChangeVoters(body) => self.send_to_store(store::Input::Change(id, body), out),
@@ -204,6 +208,7 @@ impl Agent {
         self.parts.drain.on_disconnected(conn);
         self.send(exec::Input::Disconnected(conn), out);
         self.send(duties::Input::Disconnected(conn), out);
+        self.send(jobs::Input::Disconnected(conn), out);
         self.send(store::Input::Disconnected(conn), out);
     }
 }

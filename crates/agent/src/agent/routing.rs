@@ -12,7 +12,7 @@ use crate::cx::request::Response;
 use crate::cx::state_file::StateFile;
 use crate::features::duties::LEASE_MARK;
 use crate::features::store::STORE_MARK;
-use crate::features::{cluster, duties, exec, files, handlers, health, instances, store};
+use crate::features::{cluster, duties, exec, files, handlers, health, instances, jobs, store};
 use crate::io::Outbox;
 use crate::io::render::{RenderId, RenderOutput};
 use crate::ops::reload::Answer;
@@ -43,6 +43,7 @@ impl Agent {
             ChildOwner::Health => self.send(health::Input::Child(id, &status, output.last), out),
             ChildOwner::Exec => self.send(exec::Input::Child { id, status, output, errors }, out),
             ChildOwner::Guards => self.send(duties::Input::GuardExited(id, &status, errors), out),
+            ChildOwner::Jobs => self.send(jobs::Input::GuardExited(id, &status), out),
             ChildOwner::Lifecycle => self.send(cluster::Input::Child(id, output), out),
             ChildOwner::Reload => self.send_to(PartId::Reloads, input, out),
             ChildOwner::Alerts => self.send_to(PartId::Alerts, input, out),
@@ -78,6 +79,7 @@ impl Agent {
             FileOwner::Drains => self.send(health::Input::File(id, &result), out),
             FileOwner::Cluster => self.send(cluster::Input::File(id, &result), out),
             FileOwner::Instances => self.send(instances::Input::File(id, result), out),
+            FileOwner::Jobs => self.send(jobs::Input::ZoneFile(id, &result), out),
             FileOwner::Catalog => {
                 self.send_to(PartId::CatalogFile, input, out);
                 for (owner, version, list) in self.parts.catalog_file.take_restored() {

@@ -7,7 +7,7 @@ use super::isolation::Isolation;
 use crate::cx::part;
 use crate::cx::state_file::StateFiles;
 use crate::features::cluster::LifecycleState;
-use crate::features::{Feature, cluster, dns, duties, files, handlers, health};
+use crate::features::{Feature, cluster, dns, duties, files, handlers, health, jobs};
 use crate::io::Outbox;
 use villein_core::time::{Instant, earliest};
 use villein_model::contact::{Contact, StaleReason};
@@ -137,6 +137,7 @@ impl Agent {
         }
         if now.is_in_service != before.is_in_service {
             self.send(duties::Input::InService(now.is_in_service), out);
+            self.send(jobs::Input::InService(now.is_in_service), out);
         }
         self.propagate_duties_stopped(out);
     }

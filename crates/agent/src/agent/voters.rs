@@ -1,7 +1,7 @@
 //! Connects the store, which decides the voters, with the duties, which use them.
 
 use super::Agent;
-use crate::features::{duties, store};
+use crate::features::{duties, jobs, store};
 use crate::io::Outbox;
 use std::net::SocketAddr;
 use villein_core::note::Level;
@@ -31,6 +31,7 @@ impl Agent {
         }
         self.voters = voters;
         self.send(duties::Input::VotersChanged, out);
+        self.send(jobs::Input::VotersChanged, out);
     }
 
     pub(super) fn on_store_datagram(&mut self, from: SocketAddr, bytes: &[u8], out: &mut Outbox) {

@@ -10,6 +10,7 @@ use villein_config::{Changes, Settings};
 use villein_core::store::kv::{self, Change, Op, Query, Scope, Verb};
 use villein_core::text::Text;
 use villein_model::account::Account;
+use villein_model::jobs::RESERVED_PREFIX;
 use villein_model::kv::{is_below, trees_overlap};
 use villein_model::text::escape;
 use villein_rpc::Request;
@@ -46,6 +47,7 @@ impl Need {
             | Request::Stream(_)
             | Request::Doctor(_)
             | Request::Duties
+            | Request::Jobs
             | Request::Voters
             | Request::Instances(_)
             | Request::Resolve(_)
@@ -97,6 +99,8 @@ impl Need {
             // Whoever says that a holder has ended has another host begin.
             | Request::Ended(_)
             | Request::MoveDuty(_)
+            | Request::RunJob(_)
+            | Request::JobReport(_)
             | Request::ChangeVoters(_)
             | Request::ExecSigned(_)
             | Request::ExecProof(_)
@@ -148,13 +152,21 @@ struct Access {
     writes: bool,
     /// The encrypted prefixes that a loopback entry does not name. Otherwise `"*"` would decrypt them for every local user.
     except: Vec<Text>,
+    /// Whether it may write below [`RESERVED_PREFIX`]. Whoever does can start and suppress the runs of jobs.
+    writes_reserved: bool,
 }
 
 impl Access {
     fn covers(&self, key: &[u8], writes: bool) -> bool {
         key.starts_with(&self.prefix)
             && (self.writes || !writes)
+            && (self.writes_reserved || !writes || !key.starts_with(RESERVED_PREFIX.as_bytes()))
             && !self.except.iter().any(|prefix| is_below(key, prefix))
+    }
+
+    fn may_delete_tree(&self, tree: &[u8]) -> bool {
+        let has_reserved_keys = RESERVED_PREFIX.as_bytes().starts_with(tree);
+        self.gaps_in(tree).next().is_none() && (self.writes_reserved || !has_reserved_keys)
     }
 
     /// The exceptions that have a part in this tree.
@@ -170,7 +182,12 @@ impl Grant {
     pub(crate) const WITHDRAWN: &str = "a reload has withdrawn the access to these keys: see kv_tokens";
 
     pub(crate) fn all() -> Grant {
-        Grant(vec![Access { prefix: Text::default(), writes: true, except: Vec::new() }])
+        Grant(vec![Access {
+            prefix: Text::default(),
+            writes: true,
+            except: Vec::new(),
+            writes_reserved: true,
+        }])
     }
 
     pub(crate) fn of(token: &[u8], settings: &Settings) -> Grant {
@@ -183,7 +200,12 @@ impl Grant {
             let encrypted = settings.dynamic.encrypted_prefixes.0.iter().map(|prefix| &prefix.name);
             let except =
                 encrypted.filter(|prefix| entry.token.is_empty() && !is_below(&entry.prefix, prefix));
-            Access { prefix: entry.prefix.clone(), writes: entry.writes, except: except.cloned().collect() }
+            Access {
+                prefix: entry.prefix.clone(),
+                writes: entry.writes,
+                except: except.cloned().collect(),
+                writes_reserved: false,
+            }
         };
         Grant(own.map(access).collect())
     }
@@ -251,7 +273,7 @@ impl Grant {
         let narrowed = |(prefix, writes): (Text, bool)| {
             let covering = self.0.iter().filter(|access| access.covers(&prefix, writes));
             let widest = covering.min_by_key(|access| access.gaps_in(&prefix).count())?;
-            Some(Access { except: widest.except.clone(), prefix, writes })
+            Some(Access { prefix, writes, ..widest.clone() })
         };
         Grant(used.into_iter().filter_map(narrowed).collect())
     }
@@ -260,8 +282,7 @@ impl Grant {
     pub(crate) fn allows(&self, request: &kv::Request) -> bool {
         let covers_op = |op: &Op| {
             // The result of a read is filtered, but a deletion takes the whole tree.
-            let is_whole =
-                |access: &Access| op.verb != Verb::DeleteTree || access.gaps_in(&op.key).next().is_none();
+            let is_whole = |access: &Access| op.verb != Verb::DeleteTree || access.may_delete_tree(&op.key);
             self.0.iter().any(|access| access.covers(&op.key, op.verb.writes()) && is_whole(access))
         };
         let covers_all = |ops: &[Op]| !self.is_empty() && ops.iter().all(covers_op);

@@ -22,6 +22,7 @@ pub(crate) enum ChildOwner {
     Reload,
     Sites,
     Backends,
+    Jobs,
 }
 
 /// Part that works on files. Its place here is the first byte of its numbers, which recordings hold.
@@ -47,6 +48,7 @@ pub(crate) enum FileOwner {
     Reload,
     Cluster,
     Refused,
+    Jobs,
 }
 
 /// Part that talks in calls.
@@ -86,6 +88,7 @@ pub(crate) enum FanOutOwner {
 pub(crate) struct Ids {
     next_child: u64,
     next_fan_out: u64,
+    next_store_request: u64,
     next_file: BTreeMap<FileOwner, u64>,
     pub(crate) children: BTreeMap<ChildId, ChildOwner>,
     pub(crate) calls: BTreeMap<StreamId, CallOwner>,
@@ -103,6 +106,11 @@ impl Ids {
     pub(crate) fn new_fan_out(&mut self) -> u64 {
         self.next_fan_out += 1;
         self.next_fan_out
+    }
+
+    pub(crate) fn new_store_request(&mut self) -> u64 {
+        self.next_store_request += 1;
+        self.next_store_request
     }
 
     /// A number for the next operation on a file.
@@ -146,6 +154,7 @@ impl FileOwner {
             FileOwner::Reload,
             FileOwner::Cluster,
             FileOwner::Refused,
+            FileOwner::Jobs,
         ];
         all.get((id.0 >> 56) as usize).copied()
     }

@@ -59,7 +59,7 @@ pub(crate) enum Response {
     ExecNonce([u8; 32]),
     /// A change of the lease that the client holds or waits for.
     Lease(LeaseRecord),
-    /// An order for the guard of a duty, as JSON.
+    /// An order for the guard of a duty or a job, as JSON.
     GuardOrder(Vec<u8>),
     /// A registration or its removal has failed, for this reason.
     Unregistered(RegisterError, String),
@@ -79,6 +79,27 @@ pub(crate) enum KvClient {
     Preview(kv::Scope),
     /// The store feature itself, which reads encrypted values again that did not verify.
     Recheck,
+    Jobs(JobsClient),
+}
+
+/// Who reads or writes the records of jobs.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum JobsClient {
+    /// A job of this host. No two requests have the same number.
+    Key { name: String, number: u64 },
+    /// The feature `jobs`, which reads all of them once.
+    Scan,
+    /// A client that lists them.
+    List(RequestId),
+    /// A round of `status`.
+    Status,
+}
+
+impl KvClient {
+    /// Whether this host would make the request even if it had no use for the store.
+    pub(crate) fn is_survey(&self) -> bool {
+        matches!(self, KvClient::Jobs(JobsClient::Scan | JobsClient::Status))
+    }
 }
 
 /// A request for keys or sessions that has passed the permission check.

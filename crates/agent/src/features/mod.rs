@@ -17,6 +17,7 @@ pub mod files;
 pub mod handlers;
 pub(crate) mod health;
 pub mod instances;
+pub(crate) mod jobs;
 pub(crate) mod store;
 
 use crate::cx::Cx;
@@ -113,6 +114,7 @@ features! {
     exec::Exec<'a>,
     store::Store<'a>,
     duties::Duties<'a>,
+    jobs::Jobs<'a>,
     dns::Dns<'a>,
 }
 
@@ -126,6 +128,7 @@ pub(crate) struct Seeds {
     pub(crate) store: [u8; 32],
     pub(crate) exec: [u8; 32],
     pub(crate) files: [u8; 32],
+    pub(crate) jobs: [u8; 32],
 }
 
 impl Features {
@@ -144,6 +147,7 @@ impl Features {
             exec: exec::Exec::new(seeds.exec),
             store: store::Store::new(seeds.store),
             duties: duties::Duties::new(seeds.leases),
+            jobs: jobs::Jobs::new(seeds.jobs),
             dns: dns::Dns::new(settings, now),
             has_input: [false; _],
             deadlines: [None; _],

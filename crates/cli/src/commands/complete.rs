@@ -51,7 +51,7 @@ fn built_in(source: Source) -> Vec<&'static str> {
     match source {
         Source::Help => args::NAMES.iter().copied().chain(topics::names()).chain(problem::codes()).collect(),
         Source::Verb(verb) => vec![verb],
-        Source::Hosts | Source::Services | Source::Duties => Vec::new(),
+        Source::Hosts | Source::Services | Source::Duties | Source::Jobs => Vec::new(),
     }
 }
 
@@ -75,10 +75,14 @@ fn ask_briefly(rpc: RpcArgs, sources: &'static [Source]) -> Vec<Text> {
         .collect()
 }
 
-/// The names for which the agent need not ask another host.
+/// The names for which the agent need not ask all voters.
 fn known_to_agent(client: &mut Client, sources: &[Source]) -> Result<Vec<Text>, RpcError> {
     if sources == [Source::Hosts] {
         return Ok(client.members()?.into_iter().map(|member| member.name).collect());
+    }
+
+    if sources == [Source::Jobs] {
+        return Ok(super::jobs::fetch(client)?.jobs.into_iter().map(|job| job.name).collect());
     }
 
     let catalog = Catalog::fetch(client, &[])?;

@@ -31,6 +31,7 @@ mod firewall;
 pub(crate) mod force_leave;
 pub(crate) mod from_consul;
 pub(crate) mod info;
+pub(crate) mod jobs;
 pub(crate) mod join;
 pub(crate) mod keygen;
 pub(crate) mod keys;

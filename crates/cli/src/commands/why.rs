@@ -20,7 +20,7 @@ use villein_rpc::response::{Account, Trace};
 use villein_rpc::{Client, Request, RpcError, Text};
 
 use self::service::Explanation;
-use super::{Format, doctor, output_format, suggest};
+use super::{Format, doctor, jobs, output_format, suggest};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
@@ -52,6 +52,13 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
             && let Some(service) = Explanation::fetch(&mut client, &account).map_err(failed(asking))?
         {
             let text = if format == Format::Json { service.json() } else { service.text(terminal) };
+            out.write_all(text.as_bytes())?;
+            continue;
+        }
+        if account.status.is_empty()
+            && account.traces.is_empty()
+            && let Some(text) = jobs::explain(&mut client, node, format)
+        {
             out.write_all(text.as_bytes())?;
             continue;
         }

@@ -20,11 +20,11 @@ pub(crate) enum Meaning {
 /// Commands, flags, and the meaning of those flags there.
 const FLAGS: &[(&str, &str, Meaning)] = &[
     (
-        "config doctor duties exec kv reload render services status voters why",
+        "config doctor duties exec jobs kv reload render services status voters why",
         "json",
         Switch("format", "json"),
     ),
-    ("config doctor duties kv reload services status voters why", "o output", Alias("format")),
+    ("config doctor duties jobs kv reload services status voters why", "o output", Alias("format")),
     ("doctor status why", "node host", Argument),
     ("deregister", "id instance", Argument),
     (

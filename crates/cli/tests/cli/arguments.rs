@@ -11,7 +11,7 @@ const MARK: &str = "MarkMark";
 /// Nobody listens here.
 const UNUSED_ADDRESS: &str = "127.47.255.254:7373";
 
-const COMMANDS: [&str; 39] = [
+const COMMANDS: [&str; 40] = [
     "agent",
     "compose",
     "config",
@@ -26,6 +26,7 @@ const COMMANDS: [&str; 39] = [
     "from-consul",
     "info",
     "init",
+    "jobs",
     "join",
     "keygen",
     "keys",

@@ -9,6 +9,7 @@ pub mod exec;
 pub mod file;
 pub mod handler;
 pub mod http_check;
+pub mod job;
 pub mod join;
 pub mod kv_token;
 pub mod registration;

@@ -1,4 +1,4 @@
-//! The contract between a guard and whoever starts it: an agent for a duty, or the foreground process of `villein lock`.
+//! The contract between a guard and whoever starts it: an agent for a duty or a job, or the foreground process of `villein lock`.
 //!
 //! The guard itself is in `villein-guard`, on which no agent depends.
 
@@ -43,6 +43,10 @@ pub struct Wishes {
     pub ends_in: Nanos,
     /// Shortest time for which the lease is kept from the start of the command on.
     pub at_least: Nanos,
+    /// Whether this is a run of a scheduled job, which starts only after the agent has claimed it.
+    pub is_job: bool,
+    /// Time after which the command of a job is stopped.
+    pub timeout: Option<Nanos>,
 }
 
 /// Part of a file's name that is the same for all guards of this lease, and of no other one.

@@ -1,4 +1,4 @@
-//! What an agent and the guard of a duty exchange beyond the lease: settings, orders and the guard's status.
+//! What an agent and the guard of a duty or a job exchange beyond the lease: settings, orders and the guard's status.
 //!
 //! A guard outlives upgrades of its agent, so these values travel as JSON. Invariant: fields are only added,
 //! each with a default.
@@ -10,8 +10,10 @@ use std::net::IpAddr;
 use villein_core::text::Text;
 use villein_model::floating::AddressGroup;
 use villein_model::io::tls::Validity;
+use villein_model::jobs::Outcome;
 use villein_rpc::Request;
 use villein_rpc::duties::GuardReport;
+use villein_rpc::jobs::JobReport;
 
 /// The variable with a guard's [`DutySpec`].
 pub const DUTY: &str = "VILLEIN_GUARD_DUTY";
@@ -121,6 +123,42 @@ pub enum GuardOrder {
     Reloaded,
     /// Send the status again, to show that the guard runs.
     Ping,
+    /// The answer to a [`RunReport`].
+    Run(RunOrder),
+}
+
+/// What the guard of a job says of its run: after each change, and to each new agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunReport {
+    /// The fencing token of its lease.
+    pub lease: u64,
+    pub stage: RunStage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunStage {
+    /// It has the lease, and waits for [`RunOrder::Start`] or [`RunOrder::Skip`].
+    Claiming,
+    Running,
+    /// Nothing runs any more. It waits for [`RunOrder::Stored`].
+    Ended(Outcome),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunOrder {
+    /// The store has the claim.
+    Start,
+    /// No run is due, or this host takes none.
+    Skip,
+    /// The store has the outcome.
+    Stored,
+}
+
+impl RunReport {
+    /// The request that reports it for the job of this name.
+    pub fn request(self, name: Text) -> Request {
+        Request::JobReport(JobReport { name, report: encode(&self).into() })
+    }
 }
 
 /// A term without a quorum that its host no longer claims.

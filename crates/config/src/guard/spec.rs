@@ -1,4 +1,4 @@
-//! The parameters of a guard, given at its start by the agent for a duty, or by the foreground process of `villein lock`.
+//! The parameters of a guard, given at its start by the agent for a duty or a job, or by the foreground process of `villein lock`.
 //!
 //! The name of the lease and the command are on its command line, where people look for them. The rest is one record in its
 //! environment, which other users cannot read. Both ends are the same binary, so the record needs no version.
@@ -62,6 +62,12 @@ pub struct GuardSpec {
     pub notes: Option<i32>,
     /// Descriptor of the pipe from the front.
     pub front: Option<i32>,
+    /// Whether this is a run of a scheduled job.
+    pub is_job: bool,
+    /// Time after which the command of a job is stopped.
+    pub timeout: Option<Nanos>,
+    /// The user who runs that command; `None` for the guard's own.
+    pub user: Option<Text>,
 }
 
 impl GuardSpec {
@@ -82,6 +88,8 @@ impl GuardSpec {
         let GuardSpec { only_clears, waits, is_quiet, takes_back, grace, ends_in, at_least, .. } = *self;
         Wishes {
             is_duty: self.duty != 0,
+            is_job: self.is_job,
+            timeout: self.timeout,
             has_stop: self.stop.is_some(),
             has_fence: self.fence.is_some(),
             serves: self.start.is_some(),

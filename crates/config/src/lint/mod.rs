@@ -74,7 +74,7 @@ impl Kind {
                 Kind::Command
             }
             "duties.run" | "duties.start" | "duties.stop" | "duties.check" | "duties.fence"
-            | "duties.standby" => Kind::Command,
+            | "duties.standby" | "jobs.run" => Kind::Command,
             "exec.allow" => Kind::Words,
             "node_name" => Kind::OwnName,
             "lease_voters" => Kind::Member,
@@ -319,6 +319,7 @@ pub(super) fn walk(record: &mut impl Record, prefix: &str, visit: &mut impl FnMu
             Slot::Duties(duties) => walk_list(duties, &key, visit),
             Slot::KvTokens(tokens) => walk_list(tokens, &key, visit),
             Slot::Tls(list) => walk_list(list, &key, visit),
+            Slot::Jobs(list) => walk_list(list, &key, visit),
             Slot::SiteChecks(list) => walk_list(list, &key, visit),
             Slot::EncryptedPrefixes(list) => walk_list(list, &key, visit),
             Slot::KvKeys(list) => walk_list(list, &key, visit),
@@ -341,6 +342,7 @@ mod tests {
             ("files.", RawFile::KEYS),
             ("checks.", RawCheck::KEYS),
             ("duties.", RawDuty::KEYS),
+            ("jobs.", crate::raw::RawJob::KEYS),
             ("services.", RawService::KEYS),
         ];
         let mut seen = 0;

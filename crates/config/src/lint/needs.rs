@@ -13,7 +13,7 @@ use villein_core::text::Text;
 
 /// The remedy for a duty that was meant to run at certain times.
 pub(super) const CRON_RECIPE: &str =
-    "to run a job on a schedule, call 'villein lock -try' from cron, as docs/guides/cron-jobs.md describes";
+    "to run a job on a schedule, put it in 'jobs', as docs/guides/cron-jobs.md describes";
 
 /// Something without which a setting has no effect.
 #[derive(Clone, Copy, Debug)]

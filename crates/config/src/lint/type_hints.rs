@@ -31,6 +31,7 @@ pub(crate) fn of(key: &str, slot: &Slot<'_>, value: &Json) -> Option<String> {
             r#"[{"prefix": "secret/", "id": "NAME", "key": "KEY", "encrypts": true}]"#.to_owned()
         }
         Slot::Tls(_) => r#"[{"address": "HOST:PORT", "cert_file": "PATH", "key_file": "PATH"}]"#.to_owned(),
+        Slot::Jobs(_) => r#"[{"name": "backup", "schedule": "0 3 * * *", "run": "COMMAND"}]"#.to_owned(),
         Slot::SiteChecks(_) => r#"[{"name": "www", "check": "http://ADDRESS/"}]"#.to_owned(),
         Slot::Duties(_) => records::<RawDuty>(value, "run")?,
         Slot::Services(_) if matches!(value, Json::Text(_)) => {

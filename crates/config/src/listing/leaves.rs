@@ -60,6 +60,7 @@ pub(super) fn leaves(config: &mut File) -> Vec<(String, Value)> {
             | Slot::Services(_)
             | Slot::ServiceChecks(_)
             | Slot::Tls(_)
+            | Slot::Jobs(_)
             | Slot::SiteChecks(_)
             | Slot::EncryptedPrefixes(_)
             | Slot::KvKeys(_)

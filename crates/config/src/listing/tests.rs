@@ -19,7 +19,8 @@ const PUBLIC: &str = "
     site_checks.name site_checks.check site_checks.duty site_checks.statuses site_checks.contains
     tls.address tls.cert_file tls.key_file tls.client_ca_file
     duties.name duties.run duties.start duties.stop duties.check duties.fence duties.addresses duties.routes
-    duties.leader_check duties.statuses duties.standby";
+    duties.leader_check duties.statuses duties.standby
+    jobs.name jobs.schedule jobs.time_zone jobs.run jobs.user";
 
 /// The settings in effect, as `KEY=VALUE SOURCE:LINE`. The files are called `a`, `b` and so on.
 fn listed(texts: &[&str], flags: &File) -> Vec<String> {
@@ -45,6 +46,7 @@ fn filled<R: Record>() -> R {
             Slot::ServiceChecks(list) => list.push(filled()),
             Slot::KvTokens(list) => list.push(filled()),
             Slot::Tls(list) => list.push(filled()),
+            Slot::Jobs(list) => list.push(filled()),
             Slot::SiteChecks(list) => list.push(filled()),
             Slot::EncryptedPrefixes(list) => list.push(filled()),
             Slot::KvKeys(list) => list.push(filled()),

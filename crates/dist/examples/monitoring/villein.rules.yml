@@ -26,6 +26,13 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Site {{ $labels.site_name }} fails on {{ $labels.site_host }}, so it would not survive a failover to that host. Run 'villein status' for the reason."}
 
+      # A host that cannot reach the store has an outdated record, so one host that knows better is enough.
+      - alert: VilleinJobFailed
+        expr: max by (job_name) (villein_job_healthy) == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "Job {{ $labels.job_name }} has failed or has missed a run. Run 'villein why {{ $labels.job_name }}' for its last runs."}
+
       - alert: VilleinQuorumLost
         expr: max(villein_quorum) == 0
         for: 1m

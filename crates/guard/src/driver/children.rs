@@ -145,7 +145,7 @@ fn spawn_without_waiting(command: &mut Command, token: &TokenFile) -> io::Result
     unsafe { nix::libc::_exit(status) }
 }
 
-/// Makes a command die with the guard and start with no signal blocked.
+/// Makes a command die with the guard and start with no signal blocked. A change of user would undo the first, so it comes earlier.
 #[expect(unsafe_code, reason = "only the child itself can ask for the signal, between fork and exec")]
 fn bind(command: &mut Command) {
     let guard = getpid();

@@ -3,7 +3,7 @@
 //! One thread polls the agent, the front, signals, children, the kernel and the lease clock, which keeps running during suspend.
 //! `GuardMachine` decides; this file only performs its actions. Invariant: nothing here blocks for an unbounded time.
 //!
-//! An agent also starts guards, for its duties. A guard that holds a lease survives a restart of the agent.
+//! An agent also starts guards, for its duties and jobs. A guard that holds a lease survives a restart of the agent.
 
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
@@ -29,6 +29,7 @@ use villein_client::{AgentAddress, Failure, connect, warn};
 use villein_config::guard::protocol::{CheckMethod, DUTY, DutySpec, Tls};
 use villein_config::guard::{GuardSpec, LEASE_NAME, Nanos, ORDER};
 use villein_host::children::probe::{Probed, perform as probe, perform_url as probe_url};
+use villein_host::children::program::Identity;
 use villein_model::io::probe::UrlProbe;
 use villein_model::io::{Probe, ProbeError};
 use villein_model::text::escape;
@@ -88,6 +89,8 @@ struct Guard {
     spec: GuardSpec,
     /// The command with its arguments.
     command: Vec<OsString>,
+    /// The user who runs it, if that is not the guard's own. A failed lookup fails the run, so that it is reported.
+    user: Option<io::Result<Identity>>,
     rpc: AgentAddress,
     /// Name of the lease.
     name: Text,
@@ -141,6 +144,8 @@ impl Guard {
             Network::open(&duty.as_ref().map_or_default(|duty| duty.group.clone())).map_err(describe)?;
         prctl::set_child_subreaper(true)
             .map_err(|error| format!("PR_SET_CHILD_SUBREAPER: {}", describe(error.into())))?;
+        // The lookup can block, so it precedes the lease.
+        let user = spec.user.as_ref().map(|name| Identity::of(name));
         let client = connect(&rpc).map_err(|failure| match failure {
             Failure::Message(text) => String::from_utf8_lossy(&text).into_owned(),
             other => format!("{other:?}"),
@@ -169,6 +174,7 @@ impl Guard {
             shared_lease: SharedLease::create().map_err(describe)?,
             probe: (0, false),
             place: Place { boot: villein_host::os::process::boot().unwrap_or_default(), now: 0 },
+            user,
             spec,
             command: words[1..].to_vec(),
             rpc,
@@ -266,7 +272,7 @@ impl Guard {
 
     fn on_exited(&mut self, job: Job, status: u8) {
         // The output of a cron job often goes nowhere.
-        if job == Job::Main && self.spec.duty == 0 {
+        if job == Job::Main && self.spec.duty == 0 && !self.spec.is_job {
             self.report_state(Ability::Able, &format!("exited with status {status}"));
         }
         self.drive(Input::Ended(job, status));
@@ -345,6 +351,10 @@ impl Guard {
             match action {
                 GuardAction::Basic(action) => self.perform(action),
                 GuardAction::Kernel(request) => self.network.perform(request, self.machine.addresses()),
+                GuardAction::Report(report) => {
+                    let name = self.name.clone();
+                    self.send_to_agent(|conversation| conversation.report_run(name, report));
+                }
                 GuardAction::Status(status) => {
                     let name = self.name.clone();
                     self.send_to_agent(|conversation| conversation.report(name, &status));
@@ -470,10 +480,23 @@ impl Guard {
             .env_remove(WAIT_UNTIL)
             .env(LEASE_NAME, OsStr::from_bytes(&self.name));
         command.env_remove(children::NUMBER).envs(self.number().map(children::lease_variable));
-        if let Err(error) = self.children.start(job, command, group, &TokenFile::of(spec)) {
-            self.stderr.print(&format!("Cannot start a process: {}", villein_rpc::system::os_words(&error)));
+        if let Err(why) = self.spawn(job, command, group) {
+            self.stderr.print(&format!("Cannot start a process: {why}"));
             self.pending.push_back(Input::Ended(job, NOT_RUN));
         }
+    }
+
+    fn spawn(&mut self, job: Job, mut command: Command, group: Option<Pid>) -> Result<(), String> {
+        let mut token = TokenFile::of(&self.spec);
+        if let Some(user) = &self.user {
+            user.as_ref().map_err(villein_rpc::system::os_words)?.apply(&mut command);
+            // The agent's token is as good as root.
+            command.env_remove("SERF_RPC_AUTH");
+            token = TokenFile::default();
+        }
+        self.children
+            .start(job, command, group, &token)
+            .map_err(|error| villein_rpc::system::os_words(&error))
     }
 
     /// Runs a check in a thread, because connecting and resolving can block.

@@ -85,6 +85,7 @@ impl Host {
             match action {
                 GuardAction::Basic(action) => next.extend(self.perform(action).map(Into::into)),
                 GuardAction::Kernel(request) => next.extend(self.ask_kernel(request).map(GuardInput::Kernel)),
+                GuardAction::Report(_) => unreachable!("a duty has no runs"),
                 GuardAction::Status(status) => self.status = status,
             }
         }

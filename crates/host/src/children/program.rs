@@ -9,7 +9,7 @@ use crate::children::shell::{feed, with_read_access};
 use crate::limits;
 use crate::os::worker::thread_named;
 use crate::os::{notify, priority};
-use nix::unistd::{Gid, Pid, Uid, fchown, setgid, setgroups, setuid};
+use nix::unistd::{Gid, Pid, Uid, User, fchown, setgid, setgroups, setuid};
 use std::ffi::OsStr;
 use std::io::{self, PipeReader};
 use std::os::fd::AsFd;
@@ -84,10 +84,11 @@ pub(crate) fn start(program: &Program, waited: &Waited, place: &Arc<()>) -> io::
     }
     command.envs(program.env.iter().map(|(name, value)| (OsStr::from_bytes(name), OsStr::from_bytes(value))));
     if let Some(user) = &program.user {
-        let user = run_as(&mut command, user)?;
+        let identity = Identity::of(user)?;
+        identity.apply(&mut command);
         // Scripts open /dev/stdout and /dev/stderr, which only the owner of the pipe may do.
         for output in [&stdout, &stderr] {
-            fchown(output, Some(user), None)?;
+            fchown(output, Some(identity.user.uid), None)?;
         }
     }
     command.stdin(stdin);
@@ -124,21 +125,35 @@ fn spawn(command: &mut Command, program: &Program) -> io::Result<Child> {
     }
 }
 
-/// Has a command run for this user, with all of the user's groups.
-fn run_as(command: &mut Command, name: &[u8]) -> io::Result<Uid> {
-    let shown = String::from_utf8_lossy(name);
-    let user = crate::os::accounts::user_named(&shown)?;
-    let user = user.ok_or_else(|| io::Error::other(format!("user {shown} does not exist on this host")))?;
-    command
-        .env("HOME", &user.dir)
-        .env("SHELL", &user.shell)
-        .env("USER", &user.name)
-        .env("LOGNAME", &user.name);
-    let groups = crate::os::accounts::groups_of(&user)?;
-    if Uid::effective() != user.uid {
-        become_user(command, user.uid, user.gid, groups);
+/// A user of this host, with all of the user's groups.
+#[derive(Debug)]
+pub struct Identity {
+    user: User,
+    groups: Vec<Gid>,
+}
+
+impl Identity {
+    /// Looks the user up, which can block.
+    pub fn of(name: &[u8]) -> io::Result<Identity> {
+        let shown = String::from_utf8_lossy(name);
+        let user = crate::os::accounts::user_named(&shown)?;
+        let user =
+            user.ok_or_else(|| io::Error::other(format!("user {shown} does not exist on this host")))?;
+        Ok(Identity { groups: crate::os::accounts::groups_of(&user)?, user })
     }
-    Ok(user.uid)
+
+    /// Has a command run as this user.
+    pub fn apply(&self, command: &mut Command) {
+        let Identity { user, groups } = self;
+        command
+            .env("HOME", &user.dir)
+            .env("SHELL", &user.shell)
+            .env("USER", &user.name)
+            .env("LOGNAME", &user.name);
+        if Uid::effective() != user.uid {
+            become_user(command, user.uid, user.gid, groups.clone());
+        }
+    }
 }
 
 #[expect(unsafe_code, reason = "only the child itself can give up its rights, between fork and exec")]

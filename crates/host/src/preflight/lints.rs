@@ -15,14 +15,15 @@ use std::path::Path;
 use villein_config::File;
 use villein_config::decoder::{Problem, decode};
 use villein_config::diagnostic::{Diagnostic, Severity};
-use villein_config::entry::exec;
+use villein_config::entry::{exec, job};
 use villein_config::lint::command::Line;
 use villein_config::lint::effect::{self, Located};
 use villein_config::lint::{self, Flaw, Kind, Value};
 use villein_config::origins::Origins;
-use villein_config::raw::RawFile;
+use villein_config::raw::{RawFile, RawJob};
 use villein_core::text::Text;
 use villein_model::io::ConfigFile;
+use villein_model::jobs::{Zone, zone_file};
 use villein_model::limits::REMARKS;
 use villein_model::render::template::Template;
 
@@ -78,6 +79,10 @@ pub fn command_flaw(text: &str) -> Option<Flaw> {
 fn of_machine(file: &File) -> Vec<Problem> {
     let mut found: Vec<Problem> = lint::values(file).iter().filter_map(command).collect();
     found.extend(file.exec_user.as_ref().and_then(user).map(|flaw| flaw.at("exec.user")));
+    for (at, job) in file.jobs.iter().enumerate() {
+        found.extend(job.user.as_ref().and_then(user).map(|flaw| flaw.at(&format!("jobs[{at}].user"))));
+        found.extend(time_zone(job).map(|flaw| flaw.at(&format!("jobs[{at}].time_zone"))));
+    }
     found.extend(joins_itself(file).map(|flaw| flaw.at("retry_join")));
     let files = file.files.iter().enumerate();
     found.extend(files.filter_map(|(at, spec)| Some(exposes_values(spec)?.at(&format!("files[{at}].path")))));
@@ -123,6 +128,15 @@ fn command(Value { key, kind, text }: &Value) -> Option<Problem> {
         if key.starts_with("event_handlers") { format!("event handler '{text}' ") } else { String::new() };
     let remedy = lint::check::as_built_in(key, text).filter(|_| !Path::new(text).is_file());
     Some(Flaw::new(format!("{what}cannot run: {why}"), remedy.unwrap_or_default()).at(key))
+}
+
+fn time_zone(job: &RawJob) -> Option<Flaw> {
+    let name = job::parse(job).ok()?.zone;
+    if name == Zone::UTC || zone_file(&name)?.is_file() {
+        return None;
+    }
+    let remedy = "install the package tzdata, or write a name of 'timedatectl list-timezones'";
+    Some(Flaw::new(format!("this host has no time zone {name}, so it cannot run the job"), remedy))
 }
 
 fn user(name: &Text) -> Option<Flaw> {

@@ -64,6 +64,7 @@ fn subject(subject: Subject) -> &'static str {
         Subject::File | Subject::FileContents => "the file",
         Subject::Handler => "the handler's program",
         Subject::Instance => "the service, or `SERVICE:ID`",
+        Subject::Job => "the job",
         Subject::Listener => "the address",
         Subject::Route => "the object of Traefik",
         Subject::Service => "the service",

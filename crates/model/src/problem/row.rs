@@ -65,6 +65,8 @@ pub enum Subject {
     Handler,
     /// `SERVICE` or `SERVICE:ID`.
     Instance,
+    /// An entry of `jobs`, in a sentence about one of its hosts.
+    Job,
     /// The address of a listener, in a sentence that names it by itself.
     Listener,
     /// A router, service or middleware of Traefik.
@@ -99,6 +101,7 @@ impl Subject {
             Subject::DutyOfHost => Some("duty "),
             Subject::Handler => Some("handler "),
             Subject::Instance => Some("service "),
+            Subject::Job => Some("job "),
             Subject::Site => Some("site "),
             Subject::Duty
             | Subject::Engine

@@ -210,9 +210,14 @@ problems! {
         /// A generated file [needs a service that no host offers](templates.md#services-that-no-host-offers).
         ServiceMissing = "service-missing": Critical, UNAVAILABLE, Service, [unknown_service],
             scope: Cluster, maintenance: OfInstances, repair: Repair::ServiceAvailable;
-        /// A [scheduled job](../guides/cron-jobs.md#report-a-job-that-has-failed-or-not-run) has failed or not run: its check passes on no host.
-        JobOverdue = "job-overdue": Warning, SERVICE, Service, [overdue_job, locked_job],
+        /// A run of a [job](../guides/cron-jobs.md#report-a-job-that-has-failed-or-not-run) has failed, was lost or was missed, or its record
+        /// is from the future. For work that Villein does not start, its check passes on no host. The next success ends the warning.
+        JobOverdue = "job-overdue": Warning, SERVICE, Service,
+            [failed_job, missed_job, locked_job, future_job, overdue_job],
             scope: Cluster, causes: NO_KEYS.split_at(4).0, maintenance: OfVoters, repair: Repair::JobSucceeded, has_own_alert: true;
+        /// A host cannot run one of its [jobs](jobs.md), because the cluster has no store, the store is full, or the host lacks the job's time zone.
+        JobCannotRun = "job-cannot-run": Warning, SETTINGS, Job, [job_without_store, job_without_zone, job_without_record],
+            causes: NO_QUORUM;
         /// Hosts spell the name of one service with different capitals.
         ServiceSpellings = "service-spellings": Info, SETTINGS, Instance, [spellings];
         /// The services of a host do not fit into its tags.

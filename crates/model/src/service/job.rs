@@ -1,4 +1,4 @@
-//! Scheduled jobs, as `status`, `services` and `why` see them.
+//! Scheduled work that Villein does not start, as `status`, `services` and `why` see it. [`crate::jobs`] has the rest.
 //!
 //! A job is watched by a service without a port that has the tag `job` among its own. All its instances test the same fact, so one
 //! that passes proves that the job has run.

@@ -325,8 +325,12 @@ fn sites_line() -> String {
         hosts: vec![host("a", HEALTHY), host("b", UNKNOWN)],
         observers: vec![host("c", UNHEALTHY)],
     };
-    let job =
-        JobStatus { name: "backup".into(), health: "overdue".into(), hosts: vec![host("a", UNHEALTHY)] };
+    let job = JobStatus {
+        name: "backup".into(),
+        health: "overdue".into(),
+        hosts: vec![host("a", UNHEALTHY)],
+        ..JobStatus::default()
+    };
     let status = Status { sites: vec![site], jobs: vec![job], ..Status::default() };
     reply_line("status", Reply::Status, &status)
 }

@@ -39,6 +39,7 @@ pub fn events(bytes: &[u8]) {
     assert_eq!(mirrors.as_deref().and_then(mirror_records::rewrite), mirrors);
     let refused = refused::rewrite(&[b"villein refused 1\n", bytes].concat());
     assert_eq!(refused.as_deref().and_then(refused::rewrite), refused);
+    villein_model::jobs::exercise(bytes);
     marker::verify_round_trip(bytes);
     let ledger = alerts::rewrite(&[b"villein alerts 1\n", bytes].concat());
     assert_eq!(ledger.as_deref().and_then(alerts::rewrite), ledger);

@@ -317,7 +317,7 @@ impl Guard {
                     let gone = self.end_of_address(now, &request);
                     events.extend(self.kernel.perform(request, gone));
                 }
-                GuardAction::Status(_) => {}
+                GuardAction::Status(_) | GuardAction::Report(_) => {}
             }
         }
         // A state of the kernel must not be older than a later request, so it overtakes the other inputs.

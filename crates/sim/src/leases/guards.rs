@@ -158,7 +158,7 @@ impl World {
             match action {
                 GuardAction::Basic(action) => self.perform(host, action)?,
                 GuardAction::Kernel(request) => events.extend(self.ask_kernel(host, request)?),
-                GuardAction::Status(_) => {}
+                GuardAction::Status(_) | GuardAction::Report(_) => {}
             }
         }
         events.into_iter().try_for_each(|event| self.step(host, GuardInput::Kernel(event)))

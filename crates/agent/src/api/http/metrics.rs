@@ -1,6 +1,6 @@
 //! Prometheus metrics of this agent and its cluster, in the text format or as `OpenMetrics`.
 //!
-//! All series except those of services, duties, sites and certificates exist from the start, and none is about a single member. Invariant: each
+//! All series except those of services, duties, jobs, sites and certificates exist from the start, and none is about a single member. Invariant: each
 //! metric appears once, with its `HELP` and `TYPE` before its first sample.
 
 use crate::api::rpc::stats;
@@ -19,6 +19,7 @@ use villein_core::member::Status;
 use villein_core::metric::Metric;
 use villein_core::store::{Leadership, Link, VoterList};
 use villein_core::text::Text;
+use villein_model::jobs::is_alive;
 use villein_model::leaders::Term;
 use villein_model::out_of_service;
 use villein_model::problem::kind;
@@ -131,6 +132,7 @@ pub(super) fn text(is_open: bool, view: View<'_>, cx: &Cx<'_>) -> Vec<u8> {
     of_moves(&mut page, view, cx);
     of_certificates(&mut page, view);
     of_sites(&mut page, view, cx);
+    of_jobs(&mut page, view, cx);
     if is_open {
         page.text.push_str("# EOF\n");
     }
@@ -315,6 +317,30 @@ fn of_sites(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     }
     page.put_any("site_up", "1 if this agent's site check passes, 0 if the site is down.", &sites);
     page.put_any("site_host_up", "The same on each host of the site's duty that is in service.", &hosts);
+}
+
+/// Writes the jobs that this host has. The values are those of the whole cluster.
+fn of_jobs(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
+    let (mut healthy, mut running, mut succeeded, mut next) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for (job, record) in view.features.jobs.report().records() {
+        // Prometheus gives each target a label `job`.
+        let name = label("job_name", job);
+        let trouble =
+            record.trouble(cx.clock.unix_seconds, |host| cx.stale.is_some() || is_alive(host, cx.node));
+        healthy.push((name.clone(), f64::from(trouble.is_none())));
+        running.push((name.clone(), f64::from(record.running().is_some())));
+        succeeded.extend(record.succeeded.map(|time| (name.clone(), time as f64)));
+        next.extend(record.next.map(|time| (name, time as f64)));
+    }
+    page.put_any(
+        "job_healthy",
+        "0 from a failed, lost or missed run of a job until its next success.",
+        &healthy,
+    );
+    page.put_any("job_running", "1 while a host runs the job.", &running);
+    page.put_any("job_last_success_timestamp_seconds", "End of the job's last successful run.", &succeeded);
+    page.put_any("job_next_run_timestamp_seconds", "Scheduled time of the job's next run.", &next);
 }
 
 /// Writes the state of managed voters.

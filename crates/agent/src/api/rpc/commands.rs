@@ -93,7 +93,8 @@ impl Session {
             | Request::ExecProof(_)
             | Request::Lock(_)
             | Request::LockState(_)
-            | Request::GuardReport(_) => {
+            | Request::GuardReport(_)
+            | Request::JobReport(_) => {
                 self.has_commands = true;
                 self.note_holdings(seq, &request, cx);
                 self.forward(seq, request, cx);

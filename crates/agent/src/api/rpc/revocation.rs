@@ -29,6 +29,8 @@ pub(super) struct Holdings {
     leases: BTreeMap<u64, Lease>,
     /// The duty whose guard it is. A guard may request that lease again and again.
     duty: Option<Text>,
+    /// Whether it is the guard of a job, which must still deliver its outcome.
+    reports_job: bool,
     /// Its open `reload`, which may be what replaces its token. It still learns the result.
     reload: Option<u64>,
 }
@@ -81,7 +83,7 @@ impl Holdings {
             // These orders also follow a report of the client's state.
             Response::Lease(LeaseRecord::Quit(_) | LeaseRecord::Ended) => true,
             Response::Lease(_) => self.leases.contains_key(&seq),
-            Response::GuardOrder(_) => self.duty.is_some(),
+            Response::GuardOrder(_) => self.duty.is_some() || self.reports_job,
             _ => self.reload == Some(seq),
         }
     }
@@ -152,6 +154,8 @@ impl Session {
             leases.insert(seq, Lease { name: name.clone(), number });
         }
 
+        self.holdings.reports_job |= matches!(request, Request::JobReport(_));
+
         let duty = match request {
             Request::Lock(Lock { name, duty: 1.., .. })
             | Request::LockState(LockState { name, duty: 1.., .. }) => name,
@@ -171,6 +175,9 @@ impl Session {
             Request::Lock(lock) => holdings.guards(&lock.name),
             Request::LockState(LockState { name, .. }) | Request::GuardReport(GuardReport { name, .. }) => {
                 holdings.guards(name) || holdings.leases.values().any(|lease| lease.name == *name)
+            }
+            Request::JobReport(report) => {
+                holdings.reports_job && holdings.leases.values().any(|lease| lease.name == report.name)
             }
             // Its state never changes again. After a refusal, the library would drop the connection and lose its leases.
             Request::State(_) => return Outcome::Answered,

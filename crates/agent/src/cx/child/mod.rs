@@ -1,5 +1,6 @@
 //! A configured command that a feature runs with a timeout, such as a check. Unlike a handler it gets no event.
 
+pub(crate) mod guard;
 pub(crate) mod output;
 pub mod timeout;
 

@@ -1,9 +1,9 @@
 //! Turns a configured duty into the command line, environment and settings of its guard.
 
 use crate::cx::Cx;
+use crate::cx::child::guard::agent_variables;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use villein_config::Settings;
 use villein_config::entry::check::{CheckRule, Method};
 use villein_config::entry::duty::DutyRule;
 use villein_config::guard::protocol::{self, CheckMethod, DutySpec, GuardSettings, Tls};
@@ -52,43 +52,17 @@ pub(super) fn guard_of(rule: &DutyRule, only_clears: bool, cx: &Cx<'_>) -> Progr
     };
     let mut words = vec![b"/proc/self/exe".to_vec(), guard::GUARD.into(), name.to_vec()];
     words.extend(rule.run.iter().flat_map(|run| [b"/bin/sh".to_vec(), b"-c".to_vec(), run.to_vec()]));
-    let mut env = vec![
-        (b"SERF_SELF_NAME".to_vec(), cx.node.name().to_vec()),
-        (b"SERF_RPC_ADDR".to_vec(), rpc_address(cx.settings)),
-        (guard::ORDER.into(), order.encode().into()),
-        (protocol::DUTY.into(), protocol::encode(&duty)),
-    ];
-    env.extend(token_variable(cx.settings));
+    let mut env = agent_variables(cx);
+    env.push((guard::ORDER.into(), order.encode().into()));
+    env.push((protocol::DUTY.into(), protocol::encode(&duty)));
     Program { words, user: None, env, prints: true, stdin: [].into() }
 }
 
 /// The variables that a guard gives to the `check` of a duty.
 pub(crate) fn check_environment(duty: &Text, cx: &Cx<'_>) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let mut env = vec![
-        (b"SERF_SELF_NAME".to_vec(), cx.node.name().to_vec()),
-        (b"SERF_RPC_ADDR".to_vec(), rpc_address(cx.settings)),
-        (b"VILLEIN_LEASE_NAME".to_vec(), duty.to_vec()),
-    ];
-    env.extend(token_variable(cx.settings));
+    let mut env = agent_variables(cx);
+    env.push((guard::LEASE_NAME.into(), duty.to_vec()));
     env
-}
-
-fn rpc_address(settings: &Settings) -> Vec<u8> {
-    match &settings.rpc_socket {
-        Some(path) => [b"unix:", path.as_os_str().as_encoded_bytes()].concat(),
-        None => settings.rpc_text.clone().into_bytes(),
-    }
-}
-
-fn token_variable(settings: &Settings) -> Option<(Vec<u8>, Vec<u8>)> {
-    Some((b"SERF_RPC_AUTH".to_vec(), token(settings)?.to_vec()))
-}
-
-/// The token that guards need. The socket needs none, and then they get none: a duty may start services of other users, and the
-/// token is as good as root.
-pub(super) fn token(settings: &Settings) -> Option<&[u8]> {
-    let token = &settings.dynamic.rpc_auth;
-    (!token.is_empty() && settings.rpc_socket.is_none()).then(|| token.reveal())
 }
 
 /// The settings of a duty on the host with the address `own`.

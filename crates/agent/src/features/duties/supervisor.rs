@@ -7,8 +7,9 @@
 //! each start. The guard of a removed duty is asked to stop once, and is never killed, because it must first stop its job.
 //! If a guard may have left processes behind, another one cleans up, even on a host that is out of service.
 
-use super::launch::{guard_of, stop_marker, token};
+use super::launch::{guard_of, stop_marker};
 use crate::cx::Cx;
+use crate::cx::child::guard::token;
 use crate::cx::child::timeout::reason;
 use crate::cx::ids::{ChildOwner, FileOwner};
 use crate::cx::request::{RequestId, Response};
@@ -180,7 +181,7 @@ impl Supervisor {
     /// could pose as a guard.
     fn share_token(&self, cx: &mut Cx<'_>) {
         let folder = &cx.settings.process_env.run_files;
-        if folder.is_empty() || self.duties.is_empty() {
+        if folder.is_empty() || self.duties.is_empty() && cx.settings.dynamic.jobs.is_empty() {
             return;
         }
         let op = token(cx.settings).map_or(FileOp::Remove, |token| FileOp::Keep(Contents(token)));

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use villein_core::store::Input;
 use villein_core::store::kv::{Block, Change, Error, Found, Limit, Outcome, Query, Read, Request, Usage};
 use villein_core::time::{Instant, earliest};
+use villein_model::account::Account;
 use villein_model::encryption::{Decrypted, Expected, KeyFault};
 use villein_model::io::Conn;
 
@@ -136,7 +137,9 @@ impl Store {
             }
         };
         self.clients.last += 1;
-        let (number, record) = (self.clients.last, audit::Record::of(&request, author));
+        let number = self.clients.last;
+        // Jobs log their runs themselves.
+        let record = if account == Account::Templates { None } else { audit::Record::of(&request, author) };
         let expected = Expected::of(&request).filter(|_| !wants_ciphertext);
         let mut pending = Pending {
             client: Some(client.clone()),
@@ -213,7 +216,9 @@ impl Store {
     pub(super) fn on_answer(&mut self, number: u64, outcome: Outcome, cx: &mut Cx<'_>) {
         let Some(pending) = self.clients.pending.get(&number) else { return };
         let is_probe = pending.unsent.is_some();
-        self.reach.on_outcome(&outcome, pending.is_read || is_probe, cx.clock.now);
+        if !pending.client.as_ref().is_some_and(KvClient::is_survey) {
+            self.reach.on_outcome(&outcome, pending.is_read || is_probe, cx.clock.now);
+        }
         match outcome {
             Ok(present) if is_probe => self.send_write(number, Some(&present), cx),
             outcome => self.clients.finish(number, outcome, cx),

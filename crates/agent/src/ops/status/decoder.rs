@@ -33,6 +33,7 @@ impl Decoder {
             summary: listing.merged(answers, cx),
             outages: ReportedOutages::default(),
             voters: None,
+            jobs: None,
         };
         Decoder { remaining: answers.clone(), gathered, digests: Vec::new() }
     }

@@ -1,28 +1,90 @@
-//! The scheduled jobs in the cluster's status.
+//! The jobs in the cluster's status, and the request `jobs`, which needs only the store.
 
 use crate::cx::Cx;
+use crate::cx::effect::Effect;
+use crate::cx::request::{JobsClient, KvAsk, KvClient, RequestId, Response};
+use crate::problems::reports::gathered::Gathered;
+use villein_core::store::kv::{Error, Found, Outcome, Scope};
+use villein_model::account::Account;
+use villein_model::jobs::{self, KEY_PREFIX, Record, is_alive, job_status};
+use villein_model::kv::describe;
 use villein_model::service::job::Job;
 use villein_model::status_items::item;
+use villein_rpc::Reply;
+use villein_rpc::jobs::Jobs;
 use villein_rpc::response::{HostHealth, JobStatus, StatusItem};
 
-/// The overdue jobs come first, because a summary shows only the beginning of a list.
-pub(super) fn all<'a>(cx: &Cx<'a>) -> Vec<Job<'a>> {
-    if cx.stale_services().is_some() {
-        return Vec::new();
+/// Serves `jobs`.
+pub(crate) fn list(client: RequestId, cx: &mut Cx<'_>) {
+    if cx.voters.are_known && cx.voters.managed().is_none() && cx.stale.is_none() {
+        return respond(client, &Err(Error::NoStore), cx);
     }
-    let mut jobs = Job::all(cx.services);
-    jobs.sort_by_key(Job::state);
-    jobs
+    read_records(JobsClient::List(client), Account::Anonymous, cx);
 }
 
-pub(super) fn line(job: &Job<'_>) -> StatusItem {
-    item(job.name, job.state().describe())
+pub(crate) fn respond(client: RequestId, outcome: &Outcome, cx: &mut Cx<'_>) {
+    let records = match outcome {
+        Ok(found) => current_records(found),
+        Err(Error::NoStore) => Vec::new(),
+        Err(error) => return cx.respond(client, Response::Unavailable(describe(*error))),
+    };
+    let jobs =
+        records.iter().map(|(name, record)| of_record(name, record, cx.clock.unix_seconds, cx)).collect();
+    cx.respond(client, Response::Body(Reply::Jobs(Jobs { jobs, offset: cx.clock.offset_seconds })));
 }
 
-pub(super) fn record(job: &Job<'_>) -> JobStatus {
+/// Any replica may answer, so the last runs are also known without a quorum.
+pub(super) fn read_records(client: JobsClient, account: Account, cx: &mut Cx<'_>) {
+    let ask = KvAsk { account, ..*KvAsk::of_files(Scope::Tree(KEY_PREFIX.into()), None) };
+    cx.emit(Effect::AskStore(KvClient::Jobs(client), Some(ask.into())));
+}
+
+/// The records of the jobs that have not been removed.
+pub(super) fn current_records(found: &Found) -> Vec<(String, Record)> {
+    let current = jobs::records(found).filter(|(_, record)| record.keeper.is_some());
+    current.map(|(name, record)| (name.to_owned(), record)).collect()
+}
+
+/// All jobs, with their lines. Those that are not healthy come first, because a summary shows only the beginning of a list.
+pub(super) fn all(gathered: Option<&Gathered>, cx: &Cx<'_>) -> (Vec<JobStatus>, Vec<StatusItem>) {
+    let mut all = Vec::new();
+    if let Some(survey) = gathered.filter(|_| cx.stale.is_none()) {
+        for (name, record) in survey.jobs.iter().flatten() {
+            let job = of_record(name, record, survey.window.0, cx);
+            let line = item(name.as_str(), summary(&job));
+            all.push((job, line));
+        }
+    }
+
+    if cx.stale_services().is_none() {
+        let mut watched = Job::all(cx.services);
+        watched.sort_by_key(Job::state);
+        all.extend(watched.iter().map(|job| (of_service(job), item(job.name, job.state().describe()))));
+    }
+    all.sort_by_key(|(job, _)| job.health == "healthy");
+    all.into_iter().unzip()
+}
+
+fn of_record(name: &str, record: &Record, now: i64, cx: &Cx<'_>) -> JobStatus {
+    // An agent without its cluster cannot tell which hosts are down.
+    let trouble = record.trouble(now, |host| cx.stale.is_some() || is_alive(host, cx.node));
+    job_status(name, record, trouble, now)
+}
+
+fn summary(job: &JobStatus) -> String {
+    match job.runs.first() {
+        _ if job.health == "unknown" => "written in the future".to_owned(),
+        _ if job.health != "healthy" => job.health.to_string(),
+        None => "not run yet".to_owned(),
+        Some(run) if run.result == "running" => format!("running on {}", run.node),
+        Some(_) => "on time".to_owned(),
+    }
+}
+
+fn of_service(job: &Job<'_>) -> JobStatus {
     let mut hosts = Vec::new();
     for instance in &job.instances {
         hosts.push(HostHealth { node: instance.host().name.clone(), health: instance.health.word().into() });
     }
-    JobStatus { name: job.name.into(), health: job.state().value().into(), hosts }
+    JobStatus { name: job.name.into(), health: job.state().value().into(), hosts, ..JobStatus::default() }
 }

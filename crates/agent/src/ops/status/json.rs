@@ -1,6 +1,7 @@
 //! A status as JSON, the same from `villein status -format=json` and `GET /v1/status`.
 
 use serde_json::{Map, Value, json};
+use villein_model::jobs::job_json;
 use villein_model::problem::Severity;
 use villein_model::text::gojson::text;
 use villein_model::text::time::time;
@@ -76,7 +77,13 @@ fn site(site: &SiteStatus) -> Value {
 }
 
 fn job(job: &JobStatus) -> Value {
-    json!({"name": text(&job.name), "health": text(&job.health), "hosts": hosts(&job.hosts)})
+    let mut entry = if job.schedule.is_empty() {
+        json!({"name": text(&job.name), "health": text(&job.health)})
+    } else {
+        job_json(job)
+    };
+    entry["hosts"] = hosts(&job.hosts);
+    entry
 }
 
 fn hosts(all: &[HostHealth]) -> Value {

@@ -7,7 +7,7 @@
 //! changes; what this agent sees itself is always current.
 
 mod decoder;
-mod jobs;
+pub(crate) mod jobs;
 pub mod json;
 mod lines;
 mod member;
@@ -23,7 +23,7 @@ use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::cx::part::{Input, Part};
-use crate::cx::request::{RequestId, Response};
+use crate::cx::request::{JobsClient, RequestId, Response};
 use crate::features::duties::Listing;
 use crate::features::files::departed::may_return;
 use crate::limits::STATUS_PAUSE;
@@ -41,14 +41,20 @@ use std::sync::Arc;
 use villein_core::command::Command;
 use villein_core::io::StreamId;
 use villein_core::member::CallNews;
+use villein_core::store::kv;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
+use villein_model::account::Account;
+use villein_model::jobs::Record;
 use villein_model::out_of_service;
 use villein_model::peer::{HostReport, PeerMessage, trailer};
 use villein_model::presence::Presence;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::Status;
 use villein_rpc::voters::Voters;
+
+/// Time for which a round waits for the records of jobs. If no replica answers, that must not delay the news of it.
+const JOBS_WAIT: Duration = Duration::from_secs(1);
 
 /// Collects the state of the cluster on demand.
 #[derive(Debug, Default)]
@@ -77,6 +83,9 @@ struct Round {
     /// Whether the store's leader has been asked, and has not answered yet; and its answer.
     awaits_store: bool,
     voters: Option<Box<Voters>>,
+    /// Until when the records of jobs are awaited; and those records.
+    awaits_jobs_until: Option<Instant>,
+    jobs: Option<Vec<(String, Record)>>,
 }
 
 #[derive(Debug)]
@@ -185,9 +194,18 @@ impl StatusCollector {
             let awaits_store = cx.voters.managed().is_some();
             if awaits_store {
                 cx.emit(Effect::InspectStore);
+                jobs::read_records(JobsClient::Status, Account::Templates, cx);
             }
             let stage = Stage::Reports(cx.clock.unix_seconds, listing);
-            self.round = Some(Round { stage, waiting: Vec::new(), awaits_store, voters: None });
+            let awaits_jobs_until = awaits_store.then(|| cx.clock.now + JOBS_WAIT);
+            self.round = Some(Round {
+                stage,
+                waiting: Vec::new(),
+                awaits_store,
+                voters: None,
+                awaits_jobs_until,
+                jobs: None,
+            });
         }
         self.round.as_mut().map(|round| &mut round.waiting)
     }
@@ -237,14 +255,32 @@ impl StatusCollector {
         self.finish(doctor, view, cx);
     }
 
+    /// Takes the records of jobs.
+    pub(crate) fn on_jobs(
+        &mut self,
+        outcome: &kv::Outcome,
+        doctor: &mut Doctor,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Some(round) = &mut self.round {
+            round.awaits_jobs_until = None;
+            round.jobs = outcome.as_deref().ok().map(jobs::current_records);
+        }
+        self.finish(doctor, view, cx);
+    }
+
     /// Ends the round if it has all its answers.
     fn finish(&mut self, doctor: &mut Doctor, view: View<'_>, cx: &mut Cx<'_>) {
-        let is_over = |round: &mut Round| matches!(round.stage, Stage::Store(_)) && !round.awaits_store;
-        let Some(Round { stage: Stage::Store(gathered), waiting, voters, .. }) = self.round.take_if(is_over)
+        let is_over = |round: &mut Round| {
+            matches!(round.stage, Stage::Store(_)) && !round.awaits_store && round.awaits_jobs_until.is_none()
+        };
+        let Some(Round { stage: Stage::Store(gathered), waiting, voters, jobs, .. }) =
+            self.round.take_if(is_over)
         else {
             return;
         };
-        let gathered = Gathered { voters, ..*gathered };
+        let gathered = Gathered { voters, jobs, ..*gathered };
         self.early_round = self.asked + cx.clock.now.since(self.asked) * 2;
         self.next_round = self.early_round.max(self.asked + STATUS_PAUSE);
         self.gathered = Some(gathered);
@@ -344,7 +380,8 @@ impl StatusCollector {
 
     /// Decodes the next reports of the round, and ends it after the last.
     fn continue_round(&mut self, doctor: &mut Doctor, view: View<'_>, cx: &mut Cx<'_>) {
-        let Some(round) = self.round.take() else { return };
+        let Some(mut round) = self.round.take() else { return };
+        round.awaits_jobs_until.take_if(|until| *until <= cx.clock.now);
         let stage = round.stage.decode(view, cx);
         self.round = Some(Round { stage, ..round });
         self.finish(doctor, view, cx);
@@ -358,7 +395,9 @@ impl Part for StatusCollector {
     fn handle(&mut self, input: Input<'_>, (doctor, view): Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Reload => self.forget_overview(),
-            Input::Tick if self.deadline().is_some() => self.continue_round(doctor, view, cx),
+            Input::Tick if self.deadline().is_some_and(|due| due <= cx.clock.now) => {
+                self.continue_round(doctor, view, cx)
+            }
             Input::Call(call, news) => Self::on_call(call, news, view, cx),
             Input::Answers(number, answers) => self.on_answers(number, answers, doctor, view, cx),
             _ => {}
@@ -367,7 +406,10 @@ impl Part for StatusCollector {
 
     #[inline]
     fn deadline(&self) -> Option<Instant> {
-        matches!(self.round, Some(Round { stage: Stage::Decoding(_), .. })).then_some(Instant::ORIGIN)
+        match self.round.as_ref()? {
+            Round { stage: Stage::Decoding(_), .. } => Some(Instant::ORIGIN),
+            round => round.awaits_jobs_until,
+        }
     }
 }
 

@@ -80,12 +80,12 @@ pub(super) fn of_cluster(
         }
     }
 
-    let jobs = jobs::all(cx);
+    let (jobs, job_lines) = jobs::all(gathered, cx);
     let lists = [
         (title::OUT_OF_SERVICE, out),
         (title::SERVICES, services.0.iter().map(service_item).collect()),
         (title::SITES, Results::new(gathered, view, cx).items()),
-        (title::JOBS, jobs.iter().map(jobs::line).collect()),
+        (title::JOBS, job_lines),
         (title::DUTIES, gathered.map_or_else(|| held_here(view, cx), held)),
         ("Voters", Vec::from_iter(store::summary(gathered, view, cx))),
         ("Store", Vec::from_iter(gathered.and_then(store::last_commit))),
@@ -100,7 +100,7 @@ pub(super) fn of_cluster(
         alive: alive as u64,
         hosts: total as u64,
         sites: sites::all(gathered, view, cx),
-        jobs: jobs.iter().map(jobs::record).collect(),
+        jobs,
         ..status(verdict, &headline, faults, lists, cx)
     }
 }

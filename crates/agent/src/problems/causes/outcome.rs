@@ -79,7 +79,7 @@ impl Assessment<'_> {
             Repair::ServiceAvailable => {
                 Some(repaired_if(self.services.get(&problem.name).is_some_and(Service::is_available)))
             }
-            Repair::JobSucceeded => Some(repaired_if(jobs::has_succeeded(&problem.name, cx))),
+            Repair::JobSucceeded => end_of_job(&problem.name, self.gathered?, cx),
             Repair::SiteAnswers => match self.sites.is_up(&problem.name, host) {
                 Some(is_up) => is_up.then_some(End::Repaired),
                 None => Some(End::Unobservable),
@@ -148,6 +148,22 @@ fn has_quorum(gathered: &Gathered) -> bool {
 
 fn repaired_if(is_repaired: bool) -> End {
     if is_repaired { End::Repaired } else { End::Unobservable }
+}
+
+fn end_of_job(name: &str, gathered: &Gathered, cx: &Cx<'_>) -> Option<End> {
+    if jobs::has_succeeded(name, cx) {
+        return Some(End::Repaired);
+    }
+    let Some(records) = &gathered.jobs else {
+        // The store has not answered, unless there is none.
+        return cx.voters.managed().is_none().then_some(End::Unobservable);
+    };
+
+    // The host of a lost run may have returned, and has not recorded the loss yet.
+    match records.iter().find(|(job, _)| job == name) {
+        Some((_, record)) if record.running().is_some() => None,
+        found => Some(repaired_if(found.is_some())),
+    }
 }
 
 /// A host reports nothing about an instance that is drained or gone.

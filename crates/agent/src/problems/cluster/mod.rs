@@ -121,6 +121,7 @@ fn observed(survey: &Gathered, reported: &Reported, view: View<'_>, cx: &Cx<'_>)
     found.extend(blocked.map(|problem| (own.clone(), problem)));
     found.extend(store::of_cluster(survey, &reach, cx));
     found.extend(duties::flapping(view, cx));
+    found.extend(super::jobs::of_cluster(survey, cx).into_iter().map(|problem| (own.clone(), problem)));
     found.extend(reach.problems().map(|problem| (own.clone(), problem)));
     found
 }

@@ -59,6 +59,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(of_keys(cx));
     all.extend(keyless::problems(cx));
     all.extend(of_duties(view, cx));
+    all.extend(super::jobs::of_host(view, cx));
     all.extend(voters::of_host(view, cx));
     all.extend(duties::of_leader(view, cx));
     all.extend(duty_traffic::problems(view.features.duties.report(), cx));

@@ -8,6 +8,7 @@ use crate::features::duties::Summary;
 use crate::problems::cluster::outages::ReportedOutages;
 use villein_core::text::Text;
 use villein_core::time::Instant;
+use villein_model::jobs::Record;
 use villein_model::peer::HostReport;
 use villein_rpc::voters::Voters;
 
@@ -23,6 +24,8 @@ pub(crate) struct Gathered {
     pub(crate) outages: ReportedOutages,
     /// What the question to the store's leader has shown.
     pub(crate) voters: Option<Box<Voters>>,
+    /// The jobs that Villein starts, by name; `None` if the store has not answered.
+    pub(crate) jobs: Option<Vec<(String, Record)>>,
 }
 
 /// This host and those that have answered, by their releases, the oldest first.

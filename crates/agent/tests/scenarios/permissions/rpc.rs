@@ -27,7 +27,7 @@ const TABLE: [(Level, &str); 4] = [
     (Level::Greeting, "handshake auth"),
     (
         Level::Reading,
-        "members members-filtered stats get-coordinate stream stop doctor duties voters instances resolve watch state ack status why",
+        "members members-filtered stats get-coordinate stream stop doctor duties jobs voters instances resolve watch state ack status why",
     ),
     (
         Level::Changes,
@@ -37,7 +37,7 @@ const TABLE: [(Level, &str); 4] = [
     (
         Level::Everything,
         "register deregister kv list-keys install-key use-key remove-key config reload audit token join-token encrypt expel ended \
-         move-duty change-voters exec exec-signed exec-proof reset",
+         move-duty run-job job-report change-voters exec exec-signed exec-proof reset",
     ),
 ];
 

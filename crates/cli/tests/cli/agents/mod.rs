@@ -14,6 +14,7 @@ mod handler_colours;
 mod handlers;
 pub(crate) mod input_files;
 pub(crate) mod instances;
+mod jobs;
 mod join_token;
 mod kv;
 pub(crate) mod lifecycle;

@@ -64,7 +64,7 @@ pub(super) fn settled(line: &str, reference: &str, ours: &str) -> (String, Strin
 
 /// The synopses are ours, and so are some commands; the layout is checked.
 fn command_list(text: &str) -> String {
-    const VILLEIN_ONLY: [&str; 24] = [
+    const VILLEIN_ONLY: [&str; 25] = [
         "reload",
         "compose",
         "config",
@@ -77,6 +77,7 @@ fn command_list(text: &str) -> String {
         "doctor",
         "drain",
         "duties",
+        "jobs",
         "exec",
         "expel",
         "notify-test",

@@ -134,7 +134,7 @@ fn every_in_a_duty_with_a_command_is_harmful_and_names_cron() {
         let second = format!("{{\"duties\": [{{\"name\": \"b\", {work},\n\"every\": \"5s\"}}]}}");
         let found = warnings(&[r#"{"duties": [{"name": "a", "run": "work"}]}"#, &second]);
         assert_only(&found, "!b:2: 'duties[0].every': ");
-        assert!(found[0].contains("from cron"), "{found:?}");
+        assert!(found[0].contains("put it in 'jobs'"), "{found:?}");
     }
 }
 

@@ -144,6 +144,7 @@ impl SiteWorld<'_> {
                 GuardAction::Status(status) => {
                     self.send_to_agent(id, |conversation| conversation.report(DUTY.into(), &status));
                 }
+                GuardAction::Report(_) => unreachable!("a duty has no runs"),
                 GuardAction::Kernel(request) => self.perform_in_kernel(id, request),
             }
         }
