@@ -1,4 +1,4 @@
-//! The guide's recipe for a job that has failed or not run, on three hosts that all notify.
+//! The guide's recipe for work that Villein does not start, on three hosts that all notify.
 
 use crate::support::host::{Host, succeeds, villein};
 use crate::support::{Kind, Program, Runtime, TempDir, run, wait_until};
@@ -10,9 +10,8 @@ const GUIDE: &str = include_str!("../../../../../docs/guides/cron-jobs.md");
 
 /// The first block in this language below the recipe's heading.
 fn block(language: &str) -> &'static str {
-    let (_, recipe) = GUIDE
-        .split_once("\n## Report a job that has failed or not run\n")
-        .expect("the guide has the section");
+    let (_, recipe) =
+        GUIDE.split_once("\n## Watch work that Villein does not start\n").expect("the guide has the section");
     recipe
         .split(&format!("```{language}\n"))
         .nth(1)
@@ -20,14 +19,12 @@ fn block(language: &str) -> &'static str {
         .expect("it has the block")
 }
 
-/// Runs the guide's line of the crontab, with a job that exits with this status.
+/// Runs the guide's command, with a job that exits with this status.
 fn run_job(host: &Host, shared: &TempDir, status: u8) {
-    shared.script("backup", &format!("exit {status}"));
-    let (_, line) = block("text").split_once("root ").expect("it is a line of a crontab");
-    let line = line.replace("/usr/local/bin/", "").replace(r"\%", "%").replace("-at-least=1m", "");
+    shared.script("export", &format!("exit {status}"));
+    let line = block("sh").replace("/usr/local/bin/export", &shared.path("export").display().to_string());
     let printed = run(with_programs(Command::new("sh"), host, shared).args(["-c", &line]));
     assert_eq!(printed.status, Some(status.into()), "{printed:?}");
-    host.agent.wait_for(&format!("the command of lock backup exited with status {status}"));
 }
 
 fn with_programs(mut command: Command, host: &Host, shared: &TempDir) -> Command {
@@ -49,7 +46,7 @@ fn missed_run_gives_one_message_and_the_next_success_ends_it() {
     }
 
     // The last success was long ago, and no agent has watched the job at its time.
-    succeeds(&hosts[0], "kv put jobs/backup 1000");
+    succeeds(&hosts[0], "kv put jobs/export 1000");
     let mut settings: Value = serde_json::from_str(block("json")).expect("it is JSON");
     settings["services"][0]["every"] = "1s".into();
     settings["event_handlers"] = [format!("problem=cat >> {}", shared.path("alerts").display())].into();
@@ -63,52 +60,25 @@ fn missed_run_gives_one_message_and_the_next_success_ends_it() {
         let messages: Vec<Value> =
             shared.read("alerts").lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
         let alerts = messages.iter().filter_map(|message| message["alerts"].as_array()).flatten();
-        let of_job = alerts.filter(|alert| alert.to_string().contains("backup"));
+        let of_job = alerts.filter(|alert| alert.to_string().contains("export"));
         of_job
             .map(|alert| format!("{} {}", alert["code"], alert["state"]).replace('"', ""))
             .collect::<Vec<_>>()
     };
     let status = || villein(&hosts[0], "status").stdout + &shared.read("alerts");
     wait_until("the missed run is reported", || !states().is_empty(), status);
-    assert!(status().contains("warning  backup  has not succeeded in time\n"), "{}", status());
-    let why = villein(&hosts[0], "why backup").stdout;
+    assert!(status().contains("warning  export  has not succeeded in time\n"), "{}", status());
+    let why = villein(&hosts[0], "why export").stdout;
     assert!(
-        why.starts_with("backup is a scheduled job; 0/3 checks pass.") && why.contains("job-overdue"),
+        why.starts_with("export is a scheduled job; 0/3 checks pass.") && why.contains("job-overdue"),
         "{why}"
     );
     assert!(!why.contains("ss -lntup") && !why.contains("instance-failing"), "{why}");
 
     run_job(&hosts[1], shared, 3);
-    assert_eq!(succeeds(&hosts[0], "kv get jobs/backup"), "1000");
+    assert_eq!(succeeds(&hosts[0], "kv get jobs/export"), "1000");
     run_job(&hosts[2], shared, 0);
     wait_until("its end is reported", || states().len() > 1, status);
     assert_eq!(states(), ["job-overdue began", "job-overdue ended"]);
-    assert!(status().contains("\nJobs: backup on time\n"), "{}", status());
-}
-
-#[test]
-fn weekday_job_is_overdue_two_hours_after_its_next_run() {
-    let (_, recipe) =
-        GUIDE.split_once("\n### A job that runs only on weekdays\n").expect("the guide has the section");
-    let after =
-        |start| recipe.split_once(start).and_then(|(_, rest)| rest.lines().next()).expect("it has the line");
-    let job = after("backup -- ").replace("/usr/local/bin/", "").replace(r"\%", "%");
-    let check: String = serde_json::from_str(after("\"check\": ")).expect("it is a string");
-
-    // The store is a file, and the test sets the clock.
-    let dir = TempDir::new("weekdays");
-    dir.script("backup", "true");
-    dir.script("villein", r#"if [ "$2" = put ]; then echo "$4" >due; else cat due; fi"#);
-    dir.script("date", r#"if [ "$1" = +%u ]; then echo "$DAY"; else echo $((HOUR * 3600)); fi"#);
-    let path = format!("{}:{}", dir.root().display(), std::env::var("PATH").expect("it is set"));
-    let passes = |line: &str, day: u8, hour: u8| {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", line]).current_dir(dir.root()).env("PATH", &path);
-        run(shell.env("DAY", day.to_string()).env("HOUR", hour.to_string())).status == Some(0)
-    };
-
-    for (day, next_run) in [(1, 24), (4, 24), (5, 72)] {
-        assert!(passes(&job, day, 0));
-        assert_eq!([1, 3].map(|late| passes(&check, day, next_run + late)), [true, false], "day {day}");
-    }
+    assert!(status().contains("\nJobs: export on time\n"), "{}", status());
 }

@@ -1,6 +1,6 @@
-//! The path "Addresses and jobs". `failover/cron_jobs.rs` runs the recipes for a job that has failed, and for one on weekdays.
+//! The path "Addresses and jobs". `failover/cron_jobs.rs` runs the recipe for watched work that has failed.
 
-use super::cluster::{Cluster, HOSTS, script};
+use super::cluster::{Cluster, script};
 use super::services::WEB;
 use crate::harness::shells::quoted;
 
@@ -105,34 +105,24 @@ pub(super) fn lock(cluster: &Cluster) {
 
 pub(super) fn run_cron_jobs(cluster: &Cluster) {
     let (site, mut guide) = (&cluster.site, cluster.guide("guides/cron-jobs.md"));
-    let [locked, _, _, _, _, marked] = guide.blocks("text");
-    let [locked, marked] = [locked, marked].map(|line| {
-        let (_, command) = line.split_once(" root ").expect("it is a line of a crontab");
-        command.trim().to_owned()
-    });
-    for host in HOSTS {
-        cluster.install_program(host, BACKUP, "#!/bin/sh\nuname -n\n");
-    }
-    let run_on_others = |line: &str| {
-        let run = |host: &&str| site.host(host).run(&format!("exec 2>&1; {line}")).stdout;
-        HOSTS[1..].iter().map(run).collect::<String>()
-    };
+    let [job, service] = guide.blocks("json");
+    cluster.install_program("web1", BACKUP, "#!/bin/sh\necho \"backup $* has run\"\n");
+    cluster.configure("web1", &guide.span("/etc/villein/backup"), &job);
 
-    // The command waits while it holds the lock, and a busy machine may need more than a minute to reach the last host.
-    let first = format!("{} >/run/backup.log", locked.replace("-at-least=1m", "-at-least=1h"));
-    site.on("web1", &format!("systemd-run --unit=job sh -c {}", quoted(&first)));
-    site.until("web1", "grep -x web1 /run/backup.log");
-    assert_eq!(run_on_others(&locked), "");
-    site.on("web1", "systemctl stop job");
+    let start = guide.next("-run=backup");
+    site.until("web2", "villein jobs backup");
+    cluster.await_output(&start);
+    let list = guide.next("villein jobs");
+    site.until(
+        &list.host,
+        &format!("{} | grep '^backup  healthy .* succeeded on web1 after '", script(&list)),
+    );
+    site.until("web1", "journalctl -u villein | grep 'backup --all has run'");
 
-    let [service] = guide.blocks("json");
-    site.on("web1", &guide.span("villein kv put jobs/backup "));
-    cluster.configure("web1", &guide.span("/etc/villein/backup"), &service);
+    let [record] = guide.blocks("sh");
+    cluster.install_program("web1", "/usr/local/bin/export", "#!/bin/sh\n");
+    site.on("web1", &record);
+    cluster.configure("web1", &guide.span("/etc/villein/export"), &service);
     cluster.await_output(&guide.next("villein status"));
-
-    let set_up = guide.next("jobs.json");
-    offer(cluster, "jobs", |host| drop(cluster.type_on(host, &set_up, 0)));
-    site.until("web1", &format!("{marked} | grep -x web1"));
-    assert_eq!(run_on_others(&marked), "");
     guide.finish();
 }
