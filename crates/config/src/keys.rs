@@ -462,6 +462,8 @@ record! {
         check: Text {},
         /// Duty whose hosts serve the site; each of them gets the same request at its own address
         duty: Text {},
+        /// Check every site whose host name an instance has in this tag, at the address in `check`
+        tag: Text {},
         /// Interval between checks
         every_ns: Duration { key: "every", default: "5s" },
         /// Timeout for each check

@@ -42,6 +42,7 @@ pub mod report_codec;
 pub mod report_details;
 pub mod service;
 pub mod shutdown;
+pub mod site_change;
 pub mod ssh;
 pub mod status_items;
 pub mod tags;

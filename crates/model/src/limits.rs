@@ -97,6 +97,16 @@ pub const CHECK_PAUSE: Duration = Duration::from_millis(100);
 pub const SITE_CHECKS: usize = 16;
 pub const SITE_HOSTS: usize = 8;
 
+/// Site checks of one host that have a tag, and the sites of each. Their results fit one message of a call.
+pub const TAGGED_SITE_CHECKS: usize = 4;
+pub const TAGGED_SITES: usize = 100;
+
+/// Requests that one site check has open. All site checks together leave health checks a quarter of the children.
+pub const SITE_REQUESTS: usize = 16;
+
+/// Lines of a host's history of sites that its report carries: about what the web UI shows of all changes.
+pub const REPORT_SITE_CHANGES: usize = 12;
+
 /// Vanished services that are remembered. Peers choose their names.
 pub const SERVICES_MISSED: usize = 1024;
 

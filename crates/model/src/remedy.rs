@@ -177,10 +177,14 @@ remedies! {
     site_without_text() = "fetch the page with 'curl -i' and the check's URL; if it is the right page, correct \"contains\" in the site check and run 'villein reload'; otherwise another server or virtual host answers";
     compressed_site() = "checks do not decompress a body; set Accept-Encoding to \"identity\" in the site check's \"headers\", or check a page that is not compressed; then run 'villein reload'";
     site_with_tls_error() = "look at the certificate with 'curl -v' and the check's URL; renew it, or name it with Host in the site check's \"headers\", or set \"tls_skip_verify\"; after an edit, run 'villein reload'";
+    tagged_site_with_tls_error(site) = "the load balancers may lack a valid certificate for {site}: add or renew it, and run 'villein status' for files that they could not update";
+    site_that_answered(site, advice) = "it answered before, so first check its backends ('villein services') and recent changes ('villein why {site}'); then {advice}";
     unresolved_site(name) = "try 'getent hosts {name}' on the host that checks, and repair that name in DNS or in the site check's \"check\"";
     silent_site() = "on its load balancers, look at the firewall ('nft list ruleset'), the addresses ('ip address') and the load; 'villein duties' shows the leader";
     unreachable_site_address(duty) = "a host of its duty answers at its own address, so compare 'ip address', 'ss -lntp' and 'nft list ruleset' on the leader with that host and the check's URL; 'villein duties -move={duty}' moves the address to a standby";
     unknown_site_duty() = "compare 'duty' in that host's site check with the names in 'villein duties', correct the wrong one, and run 'villein reload'";
+    too_many_sites() = "name some of the sites in a second tag too, add a site check for that tag before this one, and run 'villein reload'";
+    unused_site_tag() = "give a service that tag with its host name, or correct \"tag\" in the site check; then run 'villein reload'";
     failing_site_host(host) = "on {host}, compare 'ss -lntp' with the check's URL, and the load balancer's configuration with that of the other hosts; until it is repaired, 'villein drain' there keeps the duty away";
 
     // Containers

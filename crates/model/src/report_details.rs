@@ -11,6 +11,9 @@ pub struct ReportDetails {
     /// The drains for which the operator has given a reason.
     pub drains: Vec<ExplainedDrain>,
     pub sites: Vec<SiteResult>,
+    pub site_groups: Vec<SiteGroup>,
+    /// The newest first.
+    pub site_changes: Vec<SiteChangeLine>,
     pub job_checks: Vec<JobCheck>,
     /// Empty unless the caller has asked for them.
     pub descriptions: Vec<Description>,
@@ -51,6 +54,22 @@ pub struct SiteRequest {
 pub struct SiteResult {
     pub request: SiteRequest,
     pub is_up: bool,
+}
+
+/// The sites of a check with a tag. If many of them fail together, their problem has the name of that check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SiteGroup {
+    pub check: String,
+    /// Host names, which have no space.
+    pub sites: Vec<String>,
+}
+
+/// A recent failure or recovery of sites. It is only shown to people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SiteChangeLine {
+    pub age_seconds: u64,
+    /// The rest of a sentence that begins with the reporting host.
+    pub text: String,
 }
 
 /// The interval at which a host checks a scheduled job.

@@ -61,7 +61,7 @@ records! {
 
     /// The results of the checks of one site.
     pub struct SiteStatus {
-        /// The name of its check.
+        /// The name of its check, or its host name.
         pub name: Text = "Name",
         /// Its [`site_health`] at its address. One observer that fails makes it unhealthy.
         pub health: Text = "Health",
@@ -71,6 +71,8 @@ records! {
         pub hosts: Vec<HostHealth> = "Hosts",
         /// The result that each host with the check gets at its address.
         pub observers: Vec<HostHealth> = "Observers",
+        /// The check whose tag names it; empty if it has a check of its own. A problem of many sites has that name.
+        pub check: Text = "Check" unless Text::default(),
     }
 
     /// A scheduled job.

@@ -1,4 +1,4 @@
-//! The answer of `why` about a member, a duty or a service. Serf agents do not support it.
+//! The answer of `why` about a member, a duty, a service or a site. Serf agents do not support it.
 
 use crate::lease::DutyAddresses;
 use crate::table::records;
@@ -23,6 +23,12 @@ records! {
         pub is_service: bool = "IsService" if has_details,
         /// The latest changes of that service and its hosts, in chronological order.
         pub service_changes: Vec<Trace> = "ServiceChanges" if has_details,
+        /// Whether a host checks a site with this name, or remembers a failure of it.
+        pub is_site: bool = "IsSite" unless false,
+        /// The services that name that site in a tag.
+        pub site_services: Vec<Text> = "SiteServices" unless Vec::<Text>::new(),
+        /// Its failures and recoveries, with the changes that preceded them, in chronological order.
+        pub site_changes: Vec<Trace> = "SiteChanges" unless Vec::<Trace>::new(),
     }
 
     /// One node's observation of a member.

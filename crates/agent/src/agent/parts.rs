@@ -116,7 +116,7 @@ parts! {
     history: StoredHistory = StoredHistory::new(settings.node.name.clone()), peers: ();
     discovery: Discovery = Discovery::new(seeds.index), peers: ();
     local: LocalState = LocalState::new(sources), peers: ();
-    sites: Sites = Sites::default(), peers: features;
+    sites: Sites = Sites::default(), peers: (&*features, &mut parts.history);
     backends: Backends = Backends::default(), peers: features.files.report();
     departures: Departures = Departures::default(), peers: ();
     doctor: Doctor = Doctor::new(seeds.doctor), peers: ();
@@ -148,6 +148,7 @@ impl Parts {
         self.service_events.on_change(change);
         self.alerts.candidates.on_change(change);
         self.drain.on_host_changed(change.name);
+        self.sites.on_change(change, self.service_events.is_ready(), clock.now);
         self.discovery.index.on_change(change, clock.unix_seconds);
         if is_own && change.changed.iter().any(|(old, _)| old.is_none()) {
             self.departures.on_own_instance_added();

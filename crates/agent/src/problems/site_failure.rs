@@ -1,8 +1,23 @@
 //! Chooses the remedy for a site check that fails, for `site-down` and for the preview of a reload.
 
+use crate::monitor::sites::Site;
 use villein_config::entry::check::{CheckRule, Method};
 use villein_model::io::{ProbeError, ProbeErrorKind};
 use villein_model::remedy::{self, Remedy};
+
+/// The remedy for a site that is checked regularly. If it has answered, its check is right, and something else has changed.
+pub(crate) fn of_site(site: &Site, error: &ProbeError, answering_duty: Option<&[u8]>) -> Remedy {
+    let name = remedy::argument(site.name().as_bytes());
+    let advice = if site.check.tag.is_some() && error.kind == ProbeErrorKind::Tls {
+        remedy::tagged_site_with_tls_error(&name)
+    } else {
+        remedy(&site.check.rule, error, answering_duty)
+    };
+
+    // A load balancer that answers at its own address shows that the backends work.
+    let is_of_address = answering_duty.is_some() && is_unanswered(error);
+    if site.has_answered && !is_of_address { remedy::site_that_answered(name, advice) } else { advice }
+}
 
 /// `answering_duty` is the site's duty, if some of its hosts answer at their own addresses.
 pub(crate) fn remedy(rule: &CheckRule, error: &ProbeError, answering_duty: Option<&[u8]>) -> Remedy {
@@ -14,7 +29,7 @@ pub(crate) fn remedy(rule: &CheckRule, error: &ProbeError, answering_duty: Optio
 
     // The load balancers work, so the fault is with the address.
     if let Some(duty) = answering_duty
-        && matches!(error.kind, Refused | Unreachable | TimedOut)
+        && is_unanswered(error)
     {
         return remedy::unreachable_site_address(remedy::argument(duty));
     }
@@ -31,6 +46,10 @@ pub(crate) fn remedy(rule: &CheckRule, error: &ProbeError, answering_duty: Optio
         Unreachable | TimedOut => remedy::silent_site(),
         Refused | Other => remedy::failing_site(),
     }
+}
+
+fn is_unanswered(error: &ProbeError) -> bool {
+    matches!(error.kind, ProbeErrorKind::Refused | ProbeErrorKind::Unreachable | ProbeErrorKind::TimedOut)
 }
 
 fn accepts(rule: &CheckRule, status: u16) -> bool {

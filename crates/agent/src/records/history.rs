@@ -1,4 +1,4 @@
-//! Changes of members during the last day, apart from events, which would push them out.
+//! Changes of members and of the sites that this host checks during the last day, apart from events, which would push them out.
 //!
 //! [`history_file`](super::history_file) keeps them over a restart.
 //!
@@ -16,6 +16,7 @@ use villein_model::limits::PROBLEM_NAMES;
 use villein_model::moment::Moment;
 use villein_model::out_of_service::{OutOfService, Reason};
 use villein_model::service::{Instance, State, changes};
+use villein_model::site_change::{self, SiteChange, SiteState};
 
 /// Time in which the changes of one host's instances share an entry of the history.
 const HISTORY_MERGE: Duration = Duration::from_secs(5);
@@ -23,10 +24,17 @@ const HISTORY_MERGE: Duration = Duration::from_secs(5);
 /// Changes of members that are kept, for a day at most: each member of a large cluster may fail and come back.
 pub(super) const HISTORY: usize = 4096;
 
+/// Changes of sites that are kept, and what each entry of them counts besides. That is a dozen outages of a hundred sites on two
+/// load balancers. A site that flaps fills less than a quarter of the history.
+const SITE_HISTORY: usize = 8192;
+const SITE_ENTRY_WEIGHT: usize = 8;
+
 #[derive(Debug, Default)]
 pub(crate) struct History {
     /// Responses that are still being encoded share them.
     changes: VecDeque<Arc<Change>>,
+    /// The name of this host, once it has started.
+    own_name: Text,
     /// Number of changes that this run has seen.
     revision: u64,
     /// The last user event.
@@ -114,6 +122,8 @@ pub(crate) enum ChangeKind {
     InService,
     /// It is out of service, with this value of its tag.
     OutOfService(Text),
+    /// Its site checks have these new states, which are alike. Only this host has such entries.
+    Sites(Vec<SiteChange>),
 }
 
 impl ChangeKind {
@@ -150,6 +160,15 @@ impl ChangeKind {
                 "began to shut down".to_owned()
             }
             ChangeKind::OutOfService(why) => format!("went out of service: {why}"),
+            ChangeKind::Sites(changes) => site_change::describe(changes),
+        }
+    }
+
+    /// Its share of [`SITE_HISTORY`].
+    fn site_weight(&self) -> usize {
+        match self {
+            ChangeKind::Sites(changes) => SITE_ENTRY_WEIGHT + changes.len(),
+            _ => 0,
         }
     }
 }
@@ -157,6 +176,7 @@ impl ChangeKind {
 impl History {
     /// Records the start of this agent.
     pub(crate) fn on_started(&mut self, name: &[u8], now: Instant) {
+        self.own_name = name.into();
         self.observed_since.get_or_insert(now.into());
         self.add(name, ChangeKind::Started, Before::Unknown, now);
     }
@@ -224,6 +244,47 @@ impl History {
             }
         }
         self.add(name, ChangeKind::Services(changes), Before::Instances(replaced), now);
+    }
+
+    /// Records a result of this host's site checks. The changes of one outage share an entry.
+    pub(crate) fn on_site(&mut self, change: SiteChange, now: Instant) {
+        if let Some(Change { at, what: ChangeKind::Sites(earlier), .. }) =
+            self.changes.back_mut().map(Arc::make_mut)
+            && at.age(now) < HISTORY_MERGE
+            && earlier.first().is_some_and(|first| first.state.is_like(&change.state))
+        {
+            earlier.push(change);
+            self.revision += 1;
+            return;
+        }
+        let name = self.own_name.clone();
+        self.add(&name, ChangeKind::Sites(vec![change]), Before::Unknown, now);
+
+        // Sites push out only their own entries.
+        let total: usize = self.changes.iter().map(|change| change.what.site_weight()).sum();
+        let mut excess = total.saturating_sub(SITE_HISTORY);
+        self.changes.retain(|change| {
+            let weight = change.what.site_weight();
+            let is_kept = excess == 0 || weight == 0;
+            excess = excess.saturating_sub(weight);
+            is_kept
+        });
+    }
+
+    /// The last recorded state of a site: on this host of its duty, or else at its address.
+    pub(crate) fn site_state(&self, site: &str, host: Option<&Text>) -> Option<&SiteState> {
+        self.changes.iter().rev().find_map(|change| {
+            let ChangeKind::Sites(all) = &change.what else { return None };
+            all.iter().find(|one| one.site == site && one.host.as_ref() == host).map(|one| &one.state)
+        })
+    }
+
+    /// The entries of the last day about sites, the newest first.
+    pub(crate) fn site_changes(&self, now: Instant) -> impl Iterator<Item = (Moment, &[SiteChange])> {
+        self.recent(now).filter_map(|change| match &change.what {
+            ChangeKind::Sites(all) => Some((change.at, all.as_slice())),
+            _ => None,
+        })
     }
 
     fn add(&mut self, name: &[u8], what: ChangeKind, before: Before, now: Instant) {
@@ -329,7 +390,10 @@ impl History {
     pub(crate) fn instance_changes(&self, now: Instant) -> InstanceChanges {
         let mut by_host = BTreeMap::<_, Vec<_>>::new();
         for change in self.shared(now) {
-            if !matches!(change.what, ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Tags) {
+            if !matches!(
+                change.what,
+                ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Tags | ChangeKind::Sites(_)
+            ) {
                 by_host.entry(change.name.clone()).or_default().push(change.clone());
             }
         }
@@ -358,6 +422,20 @@ mod tests {
         };
         let found: Vec<_> = history.changes.into_iter().map(|change| change.what.clone()).collect();
         assert_eq!(found, [entry(&[("b", State::Well), ("a", State::Well)]), entry(&[("a", State::Ill)])]);
+    }
+
+    #[test]
+    fn flapping_site_pushes_out_only_its_own_entries() {
+        let mut history = History::default();
+        history.on_started(b"me", Instant::ORIGIN);
+        for state in [SiteState::Fails("503".to_owned()), SiteState::Answers].iter().cycle().take(HISTORY) {
+            let change = SiteChange { site: "www".to_owned(), host: None, state: state.clone() };
+            history.on_site(change, Instant::ORIGIN);
+        }
+
+        assert_eq!(history.changes[0].what, ChangeKind::Started);
+        assert_eq!(history.site_changes(Instant::ORIGIN).count(), SITE_HISTORY / (SITE_ENTRY_WEIGHT + 1));
+        assert_eq!(history.site_state("www", None), Some(&SiteState::Answers));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Keeps the day's changes of members, and the evidence of their failures, over a restart in `SNAPSHOT.history`.
 //!
-//! Only an agent that serves the web UI keeps the file. Its size is bounded by the limits of the history and of the journal.
+//! Only an agent that serves the web UI or checks sites keeps the file. Its size is bounded by the limits of the history and of the journal.
 //!
 //! Invariant: except at the exit, the file is written only after a change, and at most once in [`HISTORY_WRITE_PAUSE`].
 
@@ -30,12 +30,19 @@ const MAGIC: &[u8] = b"villein history 1\n";
 pub(crate) struct StoredHistory {
     pub(crate) changes: History,
     pub(crate) journal: Journal,
-    /// Whether the file of the previous run has been read. Nothing is written before that.
-    is_read: bool,
+    file: FileState,
     /// [`History::revision`] at the last write.
     saved_revision: u64,
     /// Earliest time of the next write.
     next_write: Instant,
+}
+
+/// Nothing is written until the file of the previous run has been read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FileState {
+    Unused,
+    Loading,
+    Read,
 }
 
 /// Contents of the file. Times in it are ages in milliseconds at the time of the write.
@@ -61,16 +68,27 @@ impl StoredHistory {
         StoredHistory {
             changes: History::default(),
             journal: Journal::new(own_name),
-            is_read: false,
+            file: FileState::Unused,
             saved_revision: 0,
             next_write: Instant::default(),
+        }
+    }
+
+    /// Whether the changes of the previous run are still to come.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.file == FileState::Loading
+    }
+
+    fn open(&mut self, cx: &mut Cx<'_>) {
+        if StateFile::History.open(is_wanted(cx), cx) {
+            self.file = FileState::Loading;
         }
     }
 
     /// A missing or damaged file counts as empty.
     fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         let Some(Outcome::Read(file)) = StateFile::History.on_file(id, result, cx) else { return };
-        self.is_read = true;
+        self.file = FileState::Read;
         if let Some(saved) = file.and_then(Saved::decode) {
             let is_alive = |name: &Text| cx.node.member(name).is_some_and(|one| one.status == Status::Alive);
             saved.restore(
@@ -98,23 +116,27 @@ impl Part for StoredHistory {
     #[inline]
     fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
-            Input::Start => {
-                StateFile::History.open(cx.settings.answers_http, cx);
-            }
+            Input::Start => self.open(cx),
+            Input::Reload if self.file == FileState::Unused && is_wanted(cx) => self.open(cx),
             Input::Tick if self.deadline().is_some_and(|due| due <= cx.clock.now) => {
                 self.write(cx);
             }
             // Even without a change, the time of this write shows the next run how long no agent has watched.
-            Input::Exit if self.is_read => self.write(cx),
+            Input::Exit if self.file == FileState::Read => self.write(cx),
             Input::File(id, result) => self.on_file(id, result, cx),
             _ => {}
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let is_outdated = self.is_read && self.saved_revision != self.changes.revision();
+        let is_outdated = self.file == FileState::Read && self.saved_revision != self.changes.revision();
         is_outdated.then_some(self.next_write)
     }
+}
+
+/// No other host knows what the site checks of this one have seen.
+fn is_wanted(cx: &Cx<'_>) -> bool {
+    cx.settings.answers_http || !cx.settings.dynamic.site_checks.is_empty()
 }
 
 impl Saved {

@@ -64,7 +64,14 @@ fn health(host: Option<Health>, own: Option<State>) -> Option<Health> {
 }
 
 fn is_of_host(what: &ChangeKind) -> bool {
-    !matches!(what, ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Tags | ChangeKind::Services(_))
+    !matches!(
+        what,
+        ChangeKind::Started
+            | ChangeKind::Restarted
+            | ChangeKind::Tags
+            | ChangeKind::Services(_)
+            | ChangeKind::Sites(_)
+    )
 }
 
 /// The health of the host before a change; `None` if it is unknown.

@@ -100,8 +100,8 @@ fn results_of_site_checks_are_sent_and_read_unchanged() {
     cluster.env.refusing = ["192.0.2.101", "127.0.0.4"].map(|host| (host.to_owned(), 80)).into();
     cluster.pass(seconds(70));
 
-    // The details are a list of titles, names and texts. Each begins with its length.
-    let details = b"\x04\x05Sites\x04shop\x04down\x05Sites\x03www\x02up\x05Sites\x06www:n3\x02up\x05Sites\x06www:n4\x04down";
+    // The details are a list of titles, names and texts. Each begins with its length. 0.9 skips the title of the last two.
+    let details = b"\x06\x05Sites\x04shop\x04down\x05Sites\x03www\x02up\x05Sites\x06www:n3\x02up\x05Sites\x06www:n4\x04down\x0cSite changes";
     assert_contains(&reports(&mut cluster, ""), details);
     assert_eq!(list(&mut cluster, "", "Sites"), ["www: answers, also on n3"]);
 }

@@ -1,5 +1,7 @@
 //! Two hosts request a site, at its address and on the two hosts of its duty.
 
+mod tags;
+
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, cluster, codes, kill, problems, seconds};
 use serde_json::{Value, json};
@@ -112,6 +114,20 @@ fn failing_load_balancer_is_a_warning_unless_it_is_drained_or_down() {
             kill(&mut cluster, STANDBY.1);
         }
         assert_eq!(refuse(&mut cluster, &[STANDBY.0], 20), "");
+    }
+}
+
+#[test]
+fn status_of_a_load_balancer_has_the_site_that_fails_on_it() {
+    let cluster = &mut site("vip");
+    cluster.env.refusing.insert((STANDBY.0.to_owned(), 80));
+    cluster.pass(seconds(20));
+
+    for (host, expected) in [("n4", 1), ("n3", 0)] {
+        let request = Request::Status(StatusOf { node: host.into(), ..StatusOf::default() });
+        let status: Status = ask_on(cluster, (2, CLIENT), &request).expect("all may ask");
+        let failing = status.faults.iter().filter(|fault| fault.code == "site-host-failing");
+        assert_eq!(failing.count(), expected, "{host}: {:?}", status.faults);
     }
 }
 

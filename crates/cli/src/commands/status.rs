@@ -1,6 +1,6 @@
 //! `status`: shows the health of the cluster, or of one member, service or duty.
 
-mod sites;
+pub(super) mod sites;
 mod summary;
 
 use std::io::Write;

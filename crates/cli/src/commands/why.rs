@@ -1,8 +1,10 @@
-//! `why`: shows who suspected a member, on what evidence, and when it was marked as failed; why a duty has moved; or why
-//! the instances of a service get no traffic. If they share a name, the member and the duty come first.
+//! `why`: shows who suspected a member, on what evidence, and when it was marked as failed; why a duty has moved; why
+//! the instances of a service get no traffic; or when a site has failed. If they share a name, the member and the duty come
+//! first, and a site is shown in addition.
 
 pub(super) mod sections;
 pub(super) mod service;
+mod site;
 
 use std::io::Write;
 
@@ -47,45 +49,72 @@ pub(crate) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     }
     for node in &args.words {
         let account = fetch(&mut client, node).map_err(failed(asking))?;
-        if account.status.is_empty()
-            && account.traces.is_empty()
-            && let Some(service) = Explanation::fetch(&mut client, &account).map_err(failed(asking))?
-        {
-            let text = if format == Format::Json { service.json() } else { service.text(terminal) };
-            out.write_all(text.as_bytes())?;
-            continue;
-        }
-        if account.status.is_empty()
-            && account.traces.is_empty()
-            && let Some(text) = jobs::explain(&mut client, node, format)
-        {
-            out.write_all(text.as_bytes())?;
-            continue;
-        }
+        let site = site::Explanation::fetch(&mut client, &account).map_err(failed(asking))?;
+        let other = explain(&mut client, &account, format, terminal).map_err(failed(asking))?;
 
-        if account.is_service && format == Format::Text {
-            // `doctor` also prefers a member, but shows a service together with its duty.
-            let is_member = !account.status.is_empty() && account.status != DUTY_STATUS;
-            let command = if is_member { "services" } else { "doctor" };
-            warn(&format!("{0} is also a service: run 'villein {command} {0}'.", escape::line(node)));
-        }
-        if account.traces.is_empty() {
-            suggest::propose(&mut client, std::slice::from_ref(node));
-            let name = escape::line(node);
-            let known = if account.status.is_empty() {
-                " knows no member, duty or service of that name"
-            } else {
-                " has only just discovered it"
-            };
-            return Err(unknown(&format!("No history for {name}: this agent{known}.")));
-        }
-        let text = match format {
-            Format::Text => text(&account, terminal),
-            Format::Json => json(&account),
+        let text = match (other, site) {
+            (None, None) => return Err(no_history(&mut client, &account)),
+            (Some(other), None) => other,
+            (None, Some(site)) if format == Format::Json => format!("{}\n", site.json()),
+            (None, Some(site)) => site.text(terminal),
+            (Some(other), Some(site)) if format == Format::Json => {
+                // Each name has one line.
+                let mut object: serde_json::Value =
+                    serde_json::from_str(&other).expect("it was just encoded");
+                object["site"] = site.json();
+                format!("{object}\n")
+            }
+            (Some(other), Some(site)) => format!("{other}\n{}", site.text(terminal)),
         };
         out.write_all(text.as_bytes())?;
     }
     Ok(())
+}
+
+/// The output about the member, duty, service or job with the account's name; `None` if there is nothing to tell.
+fn explain(
+    client: &mut Client,
+    account: &Account,
+    format: Format,
+    terminal: Option<Terminal>,
+) -> Result<Option<String>, RpcError> {
+    if account.status.is_empty()
+        && account.traces.is_empty()
+        && let Some(service) = Explanation::fetch(client, account)?
+    {
+        return Ok(Some(if format == Format::Json { service.json() } else { service.text(terminal) }));
+    }
+    if account.status.is_empty()
+        && account.traces.is_empty()
+        && let Some(text) = jobs::explain(client, &account.node, format)
+    {
+        return Ok(Some(text));
+    }
+
+    if account.is_service && format == Format::Text {
+        // `doctor` also prefers a member, but shows a service together with its duty.
+        let is_member = !account.status.is_empty() && account.status != DUTY_STATUS;
+        let command = if is_member { "services" } else { "doctor" };
+        warn(&format!("{0} is also a service: run 'villein {command} {0}'.", escape::line(&account.node)));
+    }
+    if account.traces.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(match format {
+        Format::Text => text(account, terminal),
+        Format::Json => json(account),
+    }))
+}
+
+fn no_history(client: &mut Client, account: &Account) -> Failure {
+    suggest::propose(client, std::slice::from_ref(&account.node));
+    let name = escape::line(&account.node);
+    let known = if account.status.is_empty() {
+        " knows no member, duty or service of that name"
+    } else {
+        " has only just discovered it"
+    };
+    unknown(&format!("No history for {name}: this agent{known}."))
 }
 
 /// What the agent knows about a name.

@@ -10,6 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use villein_core::text::Text;
 use villein_model::io::http_response::status;
+use villein_model::service::sites::SiteName;
 use villein_model::text::escape;
 
 /// Headers that would change how the request or the response is delimited.
@@ -52,6 +53,17 @@ impl HttpCheck {
         let mut request = format!("GET {slash}{} HTTP/1.1\r\n", url.path);
         request.extend(defaults.chain(configured()).flat_map(|(name, value)| [name, ": ", value, "\r\n"]));
         request + "\r\n"
+    }
+
+    /// Whether the configuration sets the header `Host`.
+    pub(super) fn has_host(&self) -> bool {
+        self.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("host"))
+    }
+
+    /// Asks for this site, in the header `Host` and in TLS.
+    pub(super) fn set_host(&mut self, site: &SiteName) {
+        debug_assert!(!self.has_host(), "a request has one header Host");
+        self.headers.insert(0, ("Host".to_owned(), site.to_string()));
     }
 
     /// The host, without its port, that the request asks the server for.

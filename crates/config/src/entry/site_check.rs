@@ -6,9 +6,11 @@ use super::service::require_http;
 use super::{Entries, Entry, entries};
 use crate::diagnostic::Diagnostic;
 use crate::raw::RawSiteCheck;
+use std::collections::BTreeSet;
 use villein_core::text::Text;
-use villein_model::limits::SITE_CHECKS;
+use villein_model::limits::{SITE_CHECKS, TAGGED_SITE_CHECKS};
 use villein_model::service::is_name;
+use villein_model::service::sites::SiteName;
 
 /// The default of `every` and of `timeout`, in nanoseconds. Three failures then outlast a failover.
 const CHECK_TIME: i64 = 5_000_000_000;
@@ -21,6 +23,21 @@ pub struct SiteCheck {
     pub rule: CheckRule,
     /// The duty whose hosts get the same request.
     pub duty: Option<Text>,
+    /// The tag in which instances name its sites. With one, the rule is an HTTP check without the header `Host`.
+    pub tag: Option<Text>,
+}
+
+impl SiteCheck {
+    /// The check of one site that its tag names. It connects to the same address.
+    #[must_use]
+    pub fn of_site(&self, site: &SiteName) -> SiteCheck {
+        let mut check = self.clone();
+        check.rule.name = site.to_string();
+        if let Method::Http(_, http) = &mut check.rule.method {
+            http.set_host(site);
+        }
+        check
+    }
 }
 
 impl Entry for RawSiteCheck {
@@ -36,6 +53,19 @@ pub fn all(list: &[RawSiteCheck]) -> Entries<SiteCheck> {
     let mut all = entries(list, parse);
     if list.len() > SITE_CHECKS {
         let reason = format!("has more than {SITE_CHECKS} entries: move some to another host");
+        all.errors.push(Diagnostic::fatal(RawSiteCheck::LIST, reason));
+    }
+
+    let mut tags = BTreeSet::new();
+    for (at, spec) in list.iter().enumerate() {
+        if spec.tag.as_ref().is_some_and(|tag| !tag.is_empty() && !tags.insert(tag)) {
+            let reason = "is the tag of another site check, and a site can have only one: remove one of them";
+            all.errors.push(Diagnostic::fatal(format!("{}[{at}].tag", RawSiteCheck::LIST), reason));
+        }
+    }
+    if tags.len() > TAGGED_SITE_CHECKS {
+        let reason =
+            format!("has more than {TAGGED_SITE_CHECKS} entries with a tag: move some to another host");
         all.errors.push(Diagnostic::fatal(RawSiteCheck::LIST, reason));
     }
     all
@@ -61,6 +91,11 @@ pub fn parse(spec: &RawSiteCheck) -> Result<SiteCheck, Diagnostic> {
         _ => return Err(Diagnostic::fatal("check", NO_URL)),
     };
 
+    let tag = given(&spec.tag);
+    if tag.is_some() {
+        require_free_host(&method)?;
+    }
+
     let timing =
         [spec.every_ns.or(Some(CHECK_TIME)), spec.timeout_ns.or(Some(CHECK_TIME)), spec.failures, None];
     let mut rule = CheckRule::new(CheckTarget::Host, name.to_string(), method, timing)?;
@@ -68,7 +103,22 @@ pub fn parse(spec: &RawSiteCheck) -> Result<SiteCheck, Diagnostic> {
     rule.options.shows_redirects = matches!(rule.method, Method::Http(..));
     rule.options.expected_text = spec.contains.as_ref().map_or_default(Text::to_string);
     require_http(&spec.headers, spec.statuses.as_ref(), std::slice::from_ref(&rule))?;
-    Ok(SiteCheck { rule, duty: given(&spec.duty) })
+    Ok(SiteCheck { rule, duty: given(&spec.duty), tag })
+}
+
+/// The sites of a tag differ only in the name that their requests ask for.
+fn require_free_host(method: &Method) -> Result<(), Diagnostic> {
+    match method {
+        Method::Http(_, http) if http.has_host() => Err(Diagnostic::fatal(
+            "headers",
+            "cannot set Host beside 'tag', which names each site: remove one of them",
+        )),
+        Method::Http(..) => Ok(()),
+        _ => Err(Diagnostic::fatal(
+            "tag",
+            "needs a request with a host name: begin 'check' with http:// or https://",
+        )),
+    }
 }
 
 #[cfg(test)]
@@ -84,6 +134,12 @@ mod tests {
             (r#""check": "http://10.0.0.100/""#, Some("name")),
             (r#""name": "a:b", "check": "http://10.0.0.100/""#, Some("name")),
             (r#""name": "www""#, Some("check")),
+            (r#""name": "all", "check": "https://10.0.0.100/", "tag": "site""#, None),
+            (r#""name": "all", "check": "tcp://10.0.0.100:443", "tag": "site""#, Some("tag")),
+            (
+                r#""name": "all", "check": "http://lb/", "tag": "site", "headers": {"host": "a"}"#,
+                Some("headers"),
+            ),
             (r#""name": "www", "check": "http://:80/""#, Some("check")),
             (r#""name": "www", "check": "curl http://10.0.0.100/""#, Some("check")),
             (r#""name": "www", "check": "tcp://10.0.0.100:80", "statuses": "200""#, Some("statuses")),

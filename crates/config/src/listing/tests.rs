@@ -16,7 +16,7 @@ const PUBLIC: &str = "
     services.name services.tags services.check services.id services.address services.statuses
     services.checks.check services.checks.name services.checks.id services.checks.statuses services.checks.tls_server_name
     kv_tokens.prefix kv_tokens.access kv_tokens.name encrypted_prefixes.prefix kv_keys.id kv_keys.prefix
-    site_checks.name site_checks.check site_checks.duty site_checks.statuses site_checks.contains
+    site_checks.name site_checks.check site_checks.duty site_checks.tag site_checks.statuses site_checks.contains
     tls.address tls.cert_file tls.key_file tls.client_ca_file
     duties.name duties.run duties.start duties.stop duties.check duties.fence duties.addresses duties.routes
     duties.leader_check duties.statuses duties.standby

@@ -8,6 +8,7 @@ use crate::limits::{ACCEPTED_WARNINGS, PROBLEM_TEXT, REPORT_PROBLEMS};
 use crate::outages::{DepartureMemory, OutageDigest};
 use crate::problem::{Acceptance, Coding, Dependency, Problem};
 use crate::report_details::ReportDetails;
+use crate::site_change::RecalledSite;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -127,6 +128,16 @@ pub fn elections(answer: &[u8]) -> Option<Vec<ElectionView>> {
 
 pub fn outage_digest(report: &[u8]) -> Option<OutageDigest> {
     split(report)?.1.read()
+}
+
+/// Encodes [`PeerMessage::Recalled`], with what the sender knows of a site that has the name in question. Since 0.10.
+pub fn with_recalled_site(recalled: &PeerMessage<'_>, site: Option<&RecalledSite>) -> Box<[u8]> {
+    join(recalled, site)
+}
+
+pub fn recalled_site(recalled: &[u8]) -> Option<RecalledSite> {
+    let (PeerMessage::Recalled(_), mut parts) = split(recalled)? else { return None };
+    parts.read()
 }
 
 /// Encodes [`PeerMessage::Outages`].

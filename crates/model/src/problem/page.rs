@@ -68,7 +68,7 @@ fn subject(subject: Subject) -> &'static str {
         Subject::Listener => "the address",
         Subject::Route => "the object of Traefik",
         Subject::Service => "the service",
-        Subject::Site => "the site check",
+        Subject::Site => "the site, or its check",
         Subject::Described => "as `villein status` shows it",
     }
 }

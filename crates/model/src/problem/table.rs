@@ -269,16 +269,19 @@ problems! {
         FilterSeesOneHost = "filter-sees-one-host": Info, SETTINGS, Part("the Consul API"), [partial_filter], has_own_alert: true;
     }
     "Sites" {
-        /// A [site check](../guides/site-checks.md) fails. This is a warning while it fails only intermittently.
+        /// A [site check](../guides/site-checks.md) fails. This is a warning while it fails only intermittently. If many sites of a
+        /// check with a `tag` fail together, they share one problem, which has the name of that check.
         SiteDown = "site-down": Critical | Warning, SITE, Site,
-            [failing_site, redirecting_site, refusing_site, erring_site, site_without_text, compressed_site, site_with_tls_error,
-                unresolved_site, silent_site, unreachable_site_address],
+            [site_that_answered, failing_site, redirecting_site, refusing_site, erring_site, site_without_text, compressed_site, site_with_tls_error,
+                tagged_site_with_tls_error, unresolved_site, silent_site, unreachable_site_address],
             scope: Cluster, maintenance: Never, repair: Repair::SiteAnswers;
         /// A site answers at its address, but not on one host of its duty. A failover to that host would take the site down.
         SiteHostFailing = "site-host-failing": Warning, SITE, Site, [failing_site_host],
             scope: Remote, causes: &[SameSubject(Code::SiteDown), SameHostAndDuty(Code::DutyNoStandby)], repair: Repair::SiteAnswers;
         /// A site check names a duty that no host offers, so it requests no load balancer at its own address.
         SiteDutyUnknown = "site-duty-unknown": Warning, SETTINGS, Site, [unknown_site_duty];
+        /// The `tag` of a site check names more than 100 sites, so some are not checked. This is information if it names none.
+        SitesUnchecked = "sites-unchecked": Warning | Info, SETTINGS, Site, [too_many_sites, unused_site_tag], has_own_alert: true;
     }
     "Containers" {
         /// Docker or Podman does not answer.

@@ -9,22 +9,28 @@ mod tests;
 
 use super::drain::DrainReason;
 use super::report_details::{
-    Description, ExplainedDrain, JobCheck, ReportDetails, Section, SiteRequest, SiteResult,
+    Description, ExplainedDrain, JobCheck, ReportDetails, Section, SiteChangeLine, SiteGroup, SiteRequest,
+    SiteResult,
 };
 use super::status_items::{FindingLine, InfoFailure, InstanceLine, OutOfServiceLine, ServiceCounts, title};
-use crate::limits::{PROBLEM_TEXT, REPORT_PROBLEMS, SITE_CHECKS, SITE_HOSTS};
+use crate::limits::{
+    PROBLEM_TEXT, REPORT_PROBLEMS, REPORT_SITE_CHANGES, SITE_CHECKS, SITE_HOSTS, TAGGED_SITE_CHECKS,
+    TAGGED_SITES,
+};
 use serde::{Deserialize, Serialize};
 use villein_core::time::Duration;
 
 // These titles appear in reports only, and in no status.
 const DRAIN_REASONS: &str = "Drain reasons";
 const JOB_CHECKS: &str = "Job checks";
+const SITE_GROUPS: &str = "Site groups";
+const SITE_CHANGES: &str = "Site changes";
 
 const SITE_UP: &str = "up";
 const SITE_DOWN: &str = "down";
 
 /// The results that one host can have: for each site, one at its address and one on each host of its duty.
-const SITE_RESULTS: usize = SITE_CHECKS * (SITE_HOSTS + 1);
+const SITE_RESULTS: usize = (SITE_CHECKS + TAGGED_SITE_CHECKS * TAGGED_SITES) * (SITE_HOSTS + 1);
 
 const SERVICE_PREFIX: &str = "service ";
 const REASON_PREFIX: &str = " (reason: ";
@@ -40,6 +46,8 @@ const WHY_PREFIX: &str = "'villein why ";
 /// |---|---|---|
 /// | `Drain reasons` | The service or instance; empty for the host | The reason |
 /// | `Sites` | `SITE` or `SITE:HOST` | `up` or `down` |
+/// | `Site groups` | The name of a site check with a tag | Its sites, with spaces between them |
+/// | `Site changes` | The age in seconds | The change |
 /// | `Job checks` | The label of the instance | The interval in milliseconds |
 /// | The title of a [`Section`] | What is described | The description |
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +70,12 @@ impl ReportDetails {
         for SiteResult { request, is_up } in self.sites {
             let state = if is_up { SITE_UP } else { SITE_DOWN };
             add(title::SITES, request.encode(), state.to_owned());
+        }
+        for SiteGroup { check, sites } in self.site_groups {
+            add(SITE_GROUPS, check, sites.join(" "));
+        }
+        for SiteChangeLine { age_seconds, text } in self.site_changes {
+            add(SITE_CHANGES, age_seconds.to_string(), text);
         }
         for JobCheck { label, every } in self.job_checks {
             add(JOB_CHECKS, label, every.as_millis().to_string());
@@ -90,6 +104,12 @@ impl ReportDetails {
                 }
                 title::SITES if details.sites.len() < SITE_RESULTS => {
                     details.sites.extend(SiteResult::decode(&name, &text));
+                }
+                SITE_GROUPS if details.site_groups.len() < TAGGED_SITE_CHECKS => {
+                    details.site_groups.push(SiteGroup::decode(name, &text));
+                }
+                SITE_CHANGES if details.site_changes.len() < REPORT_SITE_CHANGES => {
+                    details.site_changes.extend(SiteChangeLine::decode(&name, &text));
                 }
                 JOB_CHECKS if details.job_checks.len() < REPORT_PROBLEMS => {
                     details.job_checks.extend(JobCheck::decode(name, &text));
@@ -133,6 +153,20 @@ impl SiteResult {
             _ => return None,
         };
         Some(SiteResult { request: SiteRequest::decode(name), is_up })
+    }
+}
+
+impl SiteGroup {
+    fn decode(check: String, text: &str) -> SiteGroup {
+        let sites = text.split_ascii_whitespace().filter(|site| site.len() <= PROBLEM_TEXT);
+        SiteGroup { check, sites: sites.take(TAGGED_SITES).map(str::to_owned).collect() }
+    }
+}
+
+impl SiteChangeLine {
+    fn decode(age_seconds: &str, text: &str) -> Option<SiteChangeLine> {
+        let text = text[..text.floor_char_boundary(PROBLEM_TEXT)].to_owned();
+        Some(SiteChangeLine { age_seconds: age_seconds.parse().ok()?, text })
     }
 }
 

@@ -25,8 +25,21 @@ fn any_details() -> impl Strategy<Value = ReportDetails> {
     let descriptions = (sample::select(Section::ALL.to_vec()), ".{0,9}", ".{0,9}")
         .prop_map(|(section, name, text)| Description { section, name, text });
 
-    (vec(drains, 0..4), vec(sites, 0..4), vec(job_checks, 0..4), vec(descriptions, 0..4)).prop_map(
-        |(drains, sites, job_checks, descriptions)| ReportDetails { drains, sites, job_checks, descriptions },
+    let site_groups =
+        ("[a-z]{1,9}", vec("[a-z.-]{1,9}", 0..4)).prop_map(|(check, sites)| SiteGroup { check, sites });
+    let site_changes =
+        (any::<u64>(), ".{0,9}").prop_map(|(age_seconds, text)| SiteChangeLine { age_seconds, text });
+    let of_sites = (vec(sites, 0..4), vec(site_groups, 0..4), vec(site_changes, 0..4));
+
+    (vec(drains, 0..4), of_sites, vec(job_checks, 0..4), vec(descriptions, 0..4)).prop_map(
+        |(drains, (sites, site_groups, site_changes), job_checks, descriptions)| ReportDetails {
+            drains,
+            sites,
+            site_groups,
+            site_changes,
+            job_checks,
+            descriptions,
+        },
     )
 }
 
@@ -36,6 +49,8 @@ fn details_have_their_released_form() {
     let details = ReportDetails {
         drains: vec![drain("", "new disk"), drain("web:blue", "v2")],
         sites: vec![site("www", None, true), site("www", Some("a:b"), false)],
+        site_groups: Vec::new(),
+        site_changes: Vec::new(),
         job_checks: vec![JobCheck { label: "backup".to_owned(), every: Duration::from_mins(1) }],
         descriptions: Section::ALL.map(describe).into(),
     };
@@ -77,7 +92,7 @@ fn oversized_report_decodes_to_bounded_details() {
     let reason = "x".repeat(DrainReason::MAX + 1);
     let entries =
         [entry("Drain reasons", "a", &reason), entry("Sites", "a", "up"), entry("Job checks", "a", "1")];
-    let details = ReportDetails::decode(entries.iter().cycle().take(3000).cloned().collect());
+    let details = ReportDetails::decode(entries.iter().cycle().take(4 * SITE_RESULTS).cloned().collect());
 
     assert_eq!(details.drains.len(), REPORT_PROBLEMS);
     assert_eq!(details.drain_reason("a").text().map(str::len), Some(DrainReason::MAX));

@@ -173,6 +173,7 @@ fn duty_lines() -> Vec<String> {
         addresses,
         is_service: true,
         service_changes: vec![trace(3)],
+        ..Account::default()
     };
     vec![reply_line("duties", Reply::Duties, &duties), reply_line("why", Reply::Account, &account)]
 }
@@ -324,6 +325,7 @@ fn sites_line() -> String {
         duties: vec!["vip".into()],
         hosts: vec![host("a", HEALTHY), host("b", UNKNOWN)],
         observers: vec![host("c", UNHEALTHY)],
+        ..SiteStatus::default()
     };
     let job = JobStatus {
         name: "backup".into(),

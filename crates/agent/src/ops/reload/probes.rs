@@ -10,6 +10,7 @@ use crate::features::duties::{LeaseState, check_environment};
 use crate::features::health::Trial;
 use crate::limits::PREVIEW_CHECKS;
 use crate::view::View;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use villein_config::Dynamic;
 use villein_config::entry::check::{CheckRule, Method};
@@ -22,6 +23,9 @@ use villein_model::io::{ChildId, ChildStatus};
 
 /// The pause between two runs of a check after a reload.
 pub(super) const VERIFY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Most sites of one tag that a report names one by one.
+const SITES_NAMED: usize = 3;
 
 const REDEFINED: &str = "this reload adds or changes its entry";
 
@@ -38,6 +42,9 @@ struct Probe {
     rule: CheckRule,
     /// Its commands get the variables of this duty.
     duty: Option<Text>,
+    /// For a site that a tag names, what the probes of all those sites are called together.
+    group: Option<String>,
+    has_just_failed: bool,
     baseline: Baseline,
     /// `None` before the change, and for a check that is not watched after it.
     window: Option<Window>,
@@ -83,30 +90,46 @@ impl Probes {
             }
         }
 
-        for site in &proposed.site_checks {
-            let name = format!("the site check {}", site.rule.name);
-            let mut local = site.rule.clone();
-            let Some(url) = local.method.url_mut() else { continue };
-            let real_host = std::mem::replace(&mut url.host, cx.settings.node.addr.ip().to_string());
-            if !current.site_checks.contains(site) {
-                probes.add(name, &site.rule, None, start(false));
+        for check in &proposed.site_checks {
+            let name = format!("the site check {}", check.rule.name);
+            let Some(entry) = view.sites.entries().iter().find(|entry| entry.check == *check) else {
+                probes.add(name, &check.rule, None, start(false));
                 continue;
-            }
-
-            // The site's real address leads to the leader, which a change on a standby does not affect.
-            probes.add(format!("{name} at this host's address"), &local, None, start(true));
-            if local != site.rule && led.iter().any(|duty| may_serve(duty, site, &real_host)) {
-                probes.add(name, &site.rule, None, start(true));
+            };
+            for site in entry.sites() {
+                probes.add_site(&site.check, check.tag.is_some().then_some(entry.name()), &led, cx);
             }
         }
         probes
     }
 
+    /// `group` is the name of the check whose tag names the site. This host leads the duties in `led`.
+    fn add_site(&mut self, site: &SiteCheck, group: Option<&str>, led: &[&DutyRule], cx: &Cx<'_>) {
+        let mut local = site.rule.clone();
+        let Some(url) = local.method.url_mut() else { return };
+        let real_host = std::mem::replace(&mut url.host, cx.settings.node.addr.ip().to_string());
+
+        // The site's real address leads to the leader, which a change on a standby does not affect.
+        let is_led = local != site.rule && led.iter().any(|duty| may_serve(duty, site, &real_host));
+        let mut requests = vec![(" at this host's address", local)];
+        requests.extend(is_led.then(|| ("", site.rule.clone())));
+
+        for (place, rule) in requests {
+            let name = format!("the site check {}{place}", site.rule.name);
+            let group = group.map(|check| format!("the site check {check}{place}"));
+            self.all.push(Probe { group, ..Probe::new(name, rule, Progress::Due(cx.clock.now)) });
+        }
+    }
+
     fn add(&mut self, name: String, rule: &CheckRule, duty: Option<&Text>, progress: Progress) {
         if rule.method.runs() {
-            let (rule, duty) = (rule.clone(), duty.cloned());
-            self.all.push(Probe { name, rule, duty, baseline: Baseline::default(), window: None, progress });
+            self.all.push(Probe { duty: duty.cloned(), ..Probe::new(name, rule.clone(), progress) });
         }
+    }
+
+    /// Forgets the sites that no instance names any more. A change that retires a site is meant to end it.
+    pub(super) fn forget_retired(&mut self, view: View<'_>) {
+        self.all.retain(|probe| probe.group.is_none() || view.sites.get(&probe.rule.name).is_some());
     }
 
     /// Begins to watch those that have passed before the change. After a rollback, it watches the same ones again.
@@ -132,9 +155,7 @@ impl Probes {
             }
         }
 
-        while let Some((due, at)) = self.next()
-            && due <= cx.clock.now
-        {
+        while let Some(at) = self.next(cx.clock.now) {
             let probe = &mut self.all[at];
             let env = probe.duty.as_ref().map_or_default(|duty| check_environment(duty, cx));
             let trial = Box::new(Trial::start(ChildOwner::Reload, probe.rule.clone(), env, cx));
@@ -170,11 +191,13 @@ impl Probes {
         if self.has_ended() {
             return Some(Instant::ORIGIN);
         }
-        self.running().filter_map(Trial::deadline).chain(self.next().map(|(due, _)| due)).min()
+        self.running().filter_map(Trial::deadline).chain(self.startable().map(|(due, _)| due)).min()
     }
 
-    pub(super) fn passed(&self) -> impl Iterator<Item = &str> {
-        self.all.iter().filter(|probe| matches!(probe.progress, Progress::Passed)).map(|probe| &*probe.name)
+    pub(super) fn passed(&self) -> impl Iterator<Item = String> {
+        let passed = self.all.iter().filter(|probe| matches!(probe.progress, Progress::Passed));
+        let passed: Vec<(&Probe, &str)> = passed.map(|probe| (probe, "")).collect();
+        summarised(&passed).into_iter().map(|(name, _)| name)
     }
 
     /// The name of each that has failed, with the reason.
@@ -186,15 +209,16 @@ impl Probes {
     }
 
     /// The name of each that says nothing about the change, with the reason.
-    pub(super) fn skipped(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.all.iter().filter_map(|probe| match &probe.progress {
-            Progress::Skipped(why) => Some((&*probe.name, &**why)),
+    pub(super) fn skipped(&self) -> Vec<(String, &str)> {
+        let skipped = self.all.iter().filter_map(|probe| match &probe.progress {
+            Progress::Skipped(why) => Some((probe, &**why)),
             _ => None,
-        })
+        });
+        summarised(&skipped.collect::<Vec<_>>())
     }
 
     fn has_ended(&self) -> bool {
-        self.running().next().is_none() && self.next().is_none()
+        self.running().next().is_none() && self.startable().next().is_none()
     }
 
     fn running(&self) -> impl Iterator<Item = &Trial> {
@@ -204,23 +228,44 @@ impl Probes {
         })
     }
 
-    /// The time and the place of the next run, if there is room for it. One failed check decides, and clients may be failing too.
-    fn next(&self) -> Option<(Instant, usize)> {
-        if self.is_cancelled || self.failed().next().is_some() || self.running().count() >= PREVIEW_CHECKS {
-            return None;
-        }
+    /// The place of the run that begins now. A check that has just failed goes first: behind a hundred sites that time out, its
+    /// verdict would take minutes.
+    fn next(&self, now: Instant) -> Option<usize> {
+        let due = self.startable().filter(|(due, _)| *due <= now);
+        due.min_by_key(|(due, at)| (!self.all[*at].has_just_failed, *due)).map(|(_, at)| at)
+    }
 
-        let due = self.all.iter().enumerate().filter_map(|(at, probe)| match probe.progress {
+    /// The time and the place of each further run, if there is room for one. One failed check decides, and clients may be failing too.
+    fn startable(&self) -> impl Iterator<Item = (Instant, usize)> {
+        let has_room =
+            !self.is_cancelled && self.failed().next().is_none() && self.running().count() < PREVIEW_CHECKS;
+        let candidates = if has_room { &self.all[..] } else { &[] };
+        candidates.iter().enumerate().filter_map(|(at, probe)| match probe.progress {
             Progress::Due(due) => Some((due, at)),
             _ => None,
-        });
-        due.min()
+        })
     }
 }
 
 impl Probe {
+    fn new(name: String, rule: CheckRule, progress: Progress) -> Probe {
+        let baseline = Baseline::default();
+        Probe {
+            name,
+            rule,
+            duty: None,
+            group: None,
+            has_just_failed: false,
+            baseline,
+            window: None,
+            progress,
+        }
+    }
+
     fn on_run(&mut self, outcome: Outcome, now: Instant) {
         let Progress::Running { since, .. } = self.progress else { unreachable!("only a run has a result") };
+
+        self.has_just_failed = self.window.is_some() && matches!(outcome, Outcome::Failed(_));
 
         // The change waits for the runs before it, so those have no pause.
         let (decision, next) = match &mut self.window {
@@ -234,6 +279,24 @@ impl Probe {
             Decision::Unknown(why) => Progress::Skipped(why),
         };
     }
+}
+
+/// The names of these probes, each with a reason. Many sites of one tag share a line, which has the reason of the first.
+fn summarised<'a>(probes: &[(&Probe, &'a str)]) -> Vec<(String, &'a str)> {
+    let mut lines = Vec::new();
+    let mut counted = BTreeSet::new();
+    for (probe, why) in probes {
+        let count = probes.iter().filter(|(other, _)| other.group == probe.group).count();
+        match &probe.group {
+            Some(group) if count > SITES_NAMED => {
+                if counted.insert(group) {
+                    lines.push((format!("{group} ({count} sites, such as {})", probe.rule.name), *why));
+                }
+            }
+            _ => lines.push((probe.name.clone(), *why)),
+        }
+    }
+    lines
 }
 
 /// Whether requests to the `host` of a site's URL may reach the leader of this duty. A name may stand for any floating address.

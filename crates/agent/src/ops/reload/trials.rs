@@ -14,10 +14,12 @@ use villein_config::Dynamic;
 use villein_config::entry::check::{CheckRule, Method, ProbeOptions};
 use villein_config::entry::duty::DutyRule;
 use villein_config::entry::service::{ServiceRule, Source};
+use villein_config::entry::site_check::SiteCheck;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus, ProbeError};
 use villein_model::service::State;
+use villein_model::service::sites::Sites;
 use villein_rpc::reload::CheckRun;
 
 /// Time after which a preview starts its next check although an earlier one still runs. Several may ask one server.
@@ -25,6 +27,9 @@ const PREVIEW_CHECK_GAP: Duration = Duration::from_secs(1);
 
 /// The sum of those times. With many checks, each is shorter.
 const PREVIEW_CHECK_GAPS: Duration = Duration::from_secs(30);
+
+/// Sites of a new check with a tag that a preview tries. They share the address, which is what the entry can get wrong.
+const PREVIEW_SITES: usize = 3;
 
 #[derive(Debug)]
 pub(super) struct Trials {
@@ -85,11 +90,20 @@ impl Trials {
             trials.add_duty(rule, current, view);
         }
 
-        let sites: Vec<CheckRule> = current.site_checks.iter().map(|site| site.rule.clone()).collect();
-        for site in &proposed.site_checks {
-            trials.add(Subject::Site, &site.rule, &sites, false);
+        for check in &proposed.site_checks {
+            if !current.site_checks.iter().any(|old| old.rule == check.rule && old.tag == check.tag) {
+                trials.add_site_check(check, cx);
+            }
         }
         trials
+    }
+
+    fn add_site_check(&mut self, check: &SiteCheck, cx: &Cx<'_>) {
+        let Some(tag) = &check.tag else { return self.add(Subject::Site, &check.rule, &[], false) };
+        let sites = Sites::of(cx.services.providers().map(|host| &**host), tag);
+        for name in sites.named.keys().take(PREVIEW_SITES) {
+            self.add(Subject::Site, &check.of_site(name).rule, &[], false);
+        }
     }
 
     fn add_service(&mut self, rule: &ServiceRule, proposed: &Dynamic, current: &Dynamic, view: View<'_>) {

@@ -141,6 +141,10 @@ impl Verification {
 
     /// Returns whether the reload has ended.
     pub(super) fn advance(&mut self, findings: &mut Findings, view: View<'_>, cx: &mut Cx<'_>) -> bool {
+        if let Some(probes) = &mut self.probes {
+            probes.forget_retired(view);
+        }
+
         let obstacle = self.obstacle(view);
         let next = match &mut self.step {
             Step::Completing(completion) => {

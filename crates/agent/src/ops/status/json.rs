@@ -67,13 +67,17 @@ fn fault(fault: &StatusFault, all: &[StatusFault]) -> Value {
 }
 
 fn site(site: &SiteStatus) -> Value {
-    json!({
+    let mut entry = json!({
         "name": text(&site.name),
         "health": text(&site.health),
         "duties": site.duties.iter().map(|duty| text(duty)).collect::<Value>(),
         "hosts": hosts(&site.hosts),
         "observers": hosts(&site.observers),
-    })
+    });
+    if !site.check.is_empty() {
+        entry["check"] = text(&site.check);
+    }
+    entry
 }
 
 fn job(job: &JobStatus) -> Value {

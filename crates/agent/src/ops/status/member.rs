@@ -10,6 +10,7 @@ use crate::problems::cluster::members::{of_member, unresponsive};
 use crate::problems::cluster::services::Services;
 use crate::problems::cluster::{self, absence};
 use crate::problems::reports::gathered::Gathered;
+use crate::problems::sites;
 use crate::view::View;
 use villein_core::member::{Absence, Member, PeerKind};
 use villein_core::text::Text;
@@ -38,6 +39,9 @@ pub(super) fn describe(
     findings.extend(report.into_iter().flat_map(|report| {
         report.as_ref().map_or_else(|why| vec![unresponsive(why)], |report| report.problems.clone())
     }));
+    // Any host may see a site fail on the member, and the member itself is only one of them.
+    findings.retain(|problem| !sites::is_on_host(problem, name));
+    findings.extend(sites::on_host(name, gathered, view, cx));
     findings.extend(cluster::releases::too_old(member.into(), known, cx));
     findings.retain(|problem| !problem.is_only_for_doctor());
     let accepted = cluster::accepted(gathered, cx);

@@ -20,7 +20,7 @@ pub use self::lines::count_problems;
 use self::decoder::Decoder;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
-use crate::cx::fanout::Answers;
+use crate::cx::fanout::{Answers, NoAnswer};
 use crate::cx::ids::FanOutOwner;
 use crate::cx::part::{Input, Part};
 use crate::cx::request::{JobsClient, RequestId, Response};
@@ -50,7 +50,7 @@ use villein_model::out_of_service;
 use villein_model::peer::{HostReport, PeerMessage, trailer};
 use villein_model::presence::Presence;
 use villein_rpc::request::StatusOf;
-use villein_rpc::response::Status;
+use villein_rpc::response::{self, Status};
 use villein_rpc::voters::Voters;
 
 /// Time for which a round waits for the records of jobs. If no replica answers, that must not delay the news of it.
@@ -104,6 +104,15 @@ enum Stage {
 enum Waiting {
     Status(RequestId),
     Doctor(Examination),
+    Member(RequestId, Box<AboutMember>),
+}
+
+/// The answers about one member.
+#[derive(Debug)]
+struct AboutMember {
+    account: response::Account,
+    /// `None` if it was not asked.
+    report: Option<Result<HostReport, NoAnswer>>,
 }
 
 impl StatusCollector {
@@ -220,7 +229,7 @@ impl StatusCollector {
         cx: &mut Cx<'_>,
     ) {
         if let Some((client, question)) = self.members.remove(&number) {
-            return self.respond_about_member(client, question, answers, view, cx);
+            return self.on_member_answers(client, question, answers, view, cx);
         }
         let Some(round) = self.round.take() else { return };
         let stage = match round.stage {
@@ -290,6 +299,7 @@ impl StatusCollector {
             match waiting {
                 Waiting::Status(client) => self.respond(client, view, cx),
                 Waiting::Doctor(request) => self.examine(&request, doctor, view, cx),
+                Waiting::Member(client, about) => self.respond_about_member(client, *about, view, cx),
             }
         }
     }
@@ -339,10 +349,14 @@ impl StatusCollector {
         // An agent without its cluster would get no answers.
         asked.retain(|_| cx.stale.is_none());
         self.members.insert(cx.fan_out(FanOutOwner::Status, asked), (client, question));
+
+        if may_serve_sites(name, view) {
+            self.survey(view, cx);
+        }
     }
 
-    fn respond_about_member(
-        &self,
+    fn on_member_answers(
+        &mut self,
         client: RequestId,
         question: Question,
         answers: &Answers,
@@ -350,11 +364,24 @@ impl StatusCollector {
         cx: &mut Cx<'_>,
     ) {
         let account = question.account(answers, view, cx);
+        let name = &account.node;
+        let own = (**name == *cx.node.name()).then(|| Ok(own::report(true, view, cx)));
+        let report = own.or_else(|| answers.get(name).map(own::read));
+
+        let about = AboutMember { account, report };
+        match &mut self.round {
+            Some(round) if may_serve_sites(&about.account.node, view) => {
+                round.waiting.push(Waiting::Member(client, Box::new(about)));
+            }
+            _ => self.respond_about_member(client, about, view, cx),
+        }
+    }
+
+    fn respond_about_member(&self, client: RequestId, about: AboutMember, view: View<'_>, cx: &mut Cx<'_>) {
+        let AboutMember { account, report } = about;
         let Some(member) = cx.node.member(&account.node) else {
             return cx.respond(client, unknown(&account.node));
         };
-        let own = (*member.name == *cx.node.name()).then(|| Ok(own::report(true, view, cx)));
-        let report = own.or_else(|| answers.get(&member.name).map(own::read));
         let status = member::describe(&member, report.as_ref(), account, self.gathered.as_ref(), view, cx);
         cx.respond(client, Response::Status(Arc::new(status)));
     }
@@ -441,6 +468,12 @@ fn gone(cx: &Cx<'_>) -> Status {
     // Clients of 0.3.0 merge all lists, so the second one repeats entries of the first.
     let returning = gone.iter().filter(|item| may_return(&item.name, cx.node)).cloned().collect();
     overview::status("", "", Vec::new(), [("Gone", gone), ("Returning", returning)], cx)
+}
+
+/// Only the reports of other hosts show whether a site fails on a host of its duty.
+fn may_serve_sites(host: &Text, view: View<'_>) -> bool {
+    let duties = view.features.duties.report();
+    duties.offered().any(|duty| duties.is_offered_by(duty, host))
 }
 
 fn unknown(name: &Text) -> Response {

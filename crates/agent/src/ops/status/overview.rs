@@ -13,7 +13,7 @@ use crate::problems::reports::gathered::{self, Gathered};
 use crate::problems::reports::{drain_reasons, own};
 use crate::problems::sites::Results;
 use crate::problems::{duties, store};
-use crate::records::history::{Change, History};
+use crate::records::history::{Change, ChangeKind, History};
 use crate::records::notifiers::Candidates;
 use crate::view::View;
 use villein_core::member::{Member, MemberHead, PeerKind, Status as State};
@@ -68,6 +68,7 @@ pub(super) fn of_cluster(
     };
 
     let changes = changes(history, view, cx);
+    let site_results = Results::new(gathered, view, cx);
 
     let mut tagged: BTreeMap<Text, Member> =
         out_of_service::members(cx.node).map(|member| (member.name.clone(), member)).collect();
@@ -84,7 +85,7 @@ pub(super) fn of_cluster(
     let lists = [
         (title::OUT_OF_SERVICE, out),
         (title::SERVICES, services.0.iter().map(service_item).collect()),
-        (title::SITES, Results::new(gathered, view, cx).items()),
+        (title::SITES, site_results.items()),
         (title::JOBS, job_lines),
         (title::DUTIES, gathered.map_or_else(|| held_here(view, cx), held)),
         ("Voters", Vec::from_iter(store::summary(gathered, view, cx))),
@@ -94,12 +95,12 @@ pub(super) fn of_cluster(
         ("Releases", gathered.map_or_default(|gathered| releases(gathered, cx))),
         (title::NOTES, notes),
         ("Last", last(&changes, history, cx)),
-        (title::CHANGES, changes),
+        (title::CHANGES, latest([changes, sites::changes(gathered, view, cx)].concat())),
     ];
     Status {
         alive: alive as u64,
         hosts: total as u64,
-        sites: sites::all(gathered, view, cx),
+        sites: sites::all(&site_results, gathered, view, cx),
         jobs,
         ..status(verdict, &headline, faults, lists, cx)
     }
@@ -357,7 +358,8 @@ fn releases(gathered: &Gathered, cx: &Cx<'_>) -> Vec<StatusItem> {
 /// The changes of members and the moves of duties, the newest first. Members to which the same happens at about the same
 /// time share a line.
 fn changes(history: &History, view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
-    let recent: Vec<_> = history.recent(cx.clock.now).collect();
+    let recent: Vec<_> =
+        history.recent(cx.clock.now).filter(|change| !matches!(change.what, ChangeKind::Sites(_))).collect();
     let bursts = recent.chunk_by(|later, earlier| {
         later.what == earlier.what && later.at.since(earlier.at) < HISTORY_TOGETHER
     });
@@ -368,6 +370,11 @@ fn changes(history: &History, view: View<'_>, cx: &Cx<'_>) -> Vec<StatusItem> {
     };
     let mut all = duties::moves(view, cx);
     all.extend(bursts.take(HISTORY_SHOWN).map(line));
+    latest(all)
+}
+
+/// The items that a status has room for, the newest first.
+fn latest(mut all: Vec<StatusItem>) -> Vec<StatusItem> {
     all.sort_by_key(|item| std::cmp::Reverse(item.at));
     all.truncate(HISTORY_SHOWN);
     all

@@ -38,9 +38,10 @@ pub fn duty_problems(name: &Text, duties: &Duties, cluster: &Status) -> Vec<Stat
             Some(Code::HostAlone) => true,
             // An agent before 0.9 does not name the site's duty, but only a floating address leads clients to that host.
             Some(Code::SiteHostFailing) if cluster.sites.is_empty() => is_on_own_host && has_addresses,
-            Some(Code::SiteDown | Code::SiteHostFailing) => {
-                cluster.sites.iter().any(|site| site.name == problem.name && site.duties.contains(name))
-            }
+            Some(Code::SiteDown | Code::SiteHostFailing) => cluster
+                .sites
+                .iter()
+                .any(|site| [&site.name, &site.check].contains(&&problem.name) && site.duties.contains(name)),
             _ => names_duty(problem, name),
         }
     };

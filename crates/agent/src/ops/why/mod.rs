@@ -1,17 +1,21 @@
 //! `villein why`: who last heard from a member, who suspected it and why, and when it was marked as failed.
 //!
 //! The [`journal`](crate::records::journal) holds this agent's own evidence. A suspicion names its sender but not the grounds, so a few other agents
-//! are queried too, starting with those that suspected the member.
+//! are queried too, starting with those that suspected the member. Any other name may be that of a site, whose history only the hosts
+//! with its check have, so all agents are asked.
 
 mod drain;
 mod duty;
 mod service;
+mod site;
 
 pub(crate) use self::duty::traces as duty_traces;
 pub use self::duty::{duty_problems, names_duty};
 pub use self::service::service_problems;
+pub use self::site::{site_failures, site_problems};
 
 use crate::cx::Cx;
+use crate::cx::effect::ReplyTo;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
 use crate::cx::part::{Input, Part};
@@ -22,20 +26,21 @@ use crate::records::journal::{Outlier, Trace};
 use crate::view::View;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use villein_core::command::Command;
 use villein_core::io::StreamId;
 use villein_core::member::{CallNews, Member, Status};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::moment::Moment;
-use villein_model::peer::{Observation, PeerMessage, Recalled};
+use villein_model::peer::{Observation, PeerMessage, Recalled, trailer};
 use villein_model::problem::listed;
 use villein_model::remedy;
 use villein_model::text::time::span;
 use villein_rpc::Reply as Body;
 use villein_rpc::response::{Account, Finding, Trace as TraceRecord};
 
-/// Other agents that `why` asks. They include those that suspected the member, which are few.
+/// Other agents that `why` asks about a member. They include those that suspected the member, which are few.
 const WHY_ASKED: usize = 8;
 
 /// Time within which agents hear of one and the same thing.
@@ -73,9 +78,6 @@ impl Why {
     /// Answers a client; without a name, it wants to know which members stand out.
     pub(crate) fn begin(&mut self, client: RequestId, node: &Text, view: View<'_>, cx: &mut Cx<'_>) {
         let terms = view.features.duties.report().terms();
-        if let Some(account) = duty::account(node, terms, cx) {
-            return cx.respond(client, Response::Body(reply(account, view, cx)));
-        }
         if node.is_empty() {
             let findings = [suspects(view, cx), duty::outliers(terms, cx)].concat();
             return cx.respond(client, Response::Body(Body::Findings(findings)));
@@ -88,14 +90,19 @@ impl Why {
 
     /// Answers the client whose fan-out has ended.
     fn on_answers(&mut self, number: u64, answers: &Answers, view: View<'_>, cx: &mut Cx<'_>) {
-        if let Some((client, question)) = self.pending.remove(&number) {
+        let Some((client, question)) = self.pending.remove(&number) else { return };
+        let terms = view.features.duties.report().terms();
+
+        let mut account = duty::account(&question.node, terms, cx).unwrap_or_else(|| {
             let mut account = question.account(answers, view, cx);
             account.traces.extend(drain::traces(&account.node, answers, view, cx));
             // A duty may have the name of a member.
-            account.traces.extend(duty::traces(&account.node, view.features.duties.report().terms(), cx));
+            account.traces.extend(duty::traces(&account.node, terms, cx));
             account.traces.sort_by_key(|trace| trace.at);
-            cx.respond(client, Response::Body(reply(account, view, cx)));
-        }
+            account
+        });
+        site::complete(&mut account, answers, view, cx);
+        cx.respond(client, Response::Body(reply(account, view, cx)));
     }
 
     /// The evidence of this agent about a member, and the others that are to be asked.
@@ -111,7 +118,9 @@ impl Why {
             .collect();
         self.rng.shuffle(&mut others);
         others.sort_by_cached_key(|member| !traces.iter().any(|trace| trace.by == member.name));
-        others.truncate(WHY_ASKED);
+        if cx.node.member(node).is_some() {
+            others.truncate(WHY_ASKED);
+        }
         (Question { node: node.clone(), failures: view.journal.failures(node, now), traces }, others)
     }
 
@@ -126,7 +135,9 @@ impl Why {
         });
         let failures = u32::try_from(view.journal.failures(node, now)).unwrap_or(u32::MAX);
         let answer = Recalled { failures, traces: traces.collect() };
-        cx.send(call, &PeerMessage::Recalled(answer));
+        let site = site::recall(node, view, cx);
+        let body = trailer::with_recalled_site(&PeerMessage::Recalled(answer), site.as_ref());
+        cx.command(ReplyTo::Nobody, Command::Say { call, body });
     }
 }
 

@@ -82,14 +82,18 @@ pub(super) fn changes(service: &[u8], history: &History, services: &Services, cl
 }
 
 /// The value in JSON; `None` if the change does not affect all instances of the host.
-fn kind_of_host_change(what: &ChangeKind) -> Option<&'static str> {
+pub(super) fn kind_of_host_change(what: &ChangeKind) -> Option<&'static str> {
     match what {
         ChangeKind::Joined => Some("host-joined"),
         ChangeKind::ShutDown | ChangeKind::Left | ChangeKind::Reaped => Some("host-left"),
         ChangeKind::Failed => Some("host-failed"),
         ChangeKind::InService => Some("host-in-service"),
         ChangeKind::OutOfService(_) => Some("host-out-of-service"),
-        ChangeKind::Started | ChangeKind::Restarted | ChangeKind::Tags | ChangeKind::Services(_) => None,
+        ChangeKind::Started
+        | ChangeKind::Restarted
+        | ChangeKind::Tags
+        | ChangeKind::Services(_)
+        | ChangeKind::Sites(_) => None,
     }
 }
 

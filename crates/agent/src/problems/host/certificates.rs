@@ -19,6 +19,9 @@ use villein_model::text::time::{span, utc};
 const CERTIFICATE_NOTICE: Duration = Duration::from_hours(14 * 24);
 const CERTIFICATE_NOTICE_DIVISOR: i64 = 10;
 
+/// Expiring certificates of the sites of tags that get a problem each. A hundred sites may share a certificate, or a renewal.
+const TAGGED_CERTIFICATES: usize = 3;
+
 /// What has seen a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Source {
@@ -79,10 +82,37 @@ pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     }
 
     let now = cx.clock.unix_seconds;
-    by_name
-        .into_iter()
-        .filter_map(|(name, (source, validity))| problem(source, name, validity, now))
-        .collect()
+    let mut all = Vec::new();
+    let mut of_tagged_sites = Vec::new();
+    for (name, (source, validity)) in by_name {
+        let Some(problem) = problem(source, name, validity, now) else { continue };
+        if source == Source::Site && may_be_counted(&problem, view, cx) {
+            of_tagged_sites.push((validity.not_after, problem));
+        } else {
+            all.push(problem);
+        }
+    }
+
+    of_tagged_sites.sort_by_key(|(not_after, _)| *not_after);
+    let omitted = of_tagged_sites.len().saturating_sub(TAGGED_CERTIFICATES);
+    for (number, (_, problem)) in (1..=TAGGED_CERTIFICATES).zip(of_tagged_sites) {
+        if number == TAGGED_CERTIFICATES && omitted > 0 {
+            all.push(
+                problem.because(&format!("the certificates of further sites are due too ({omitted} more)")),
+            );
+        } else {
+            all.push(problem);
+        }
+    }
+    all
+}
+
+/// Whether a problem is about a site that a tag names. An accepted warning must not take the place of another one.
+fn may_be_counted(problem: &Problem, view: View<'_>, cx: &Cx<'_>) -> bool {
+    let name = problem.name.split(':').next().unwrap_or_default();
+    let mut accepted = cx.settings.dynamic.accepted_warnings.iter();
+    view.sites.get(name).is_some_and(|site| site.check.tag.is_some())
+        && !accepted.any(|entry| entry.covers(problem.code, &problem.name, cx.node.name()))
 }
 
 fn problem(source: Source, name: String, validity: Validity, now: i64) -> Option<Problem> {

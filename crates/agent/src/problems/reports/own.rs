@@ -33,6 +33,8 @@ pub(crate) fn report(has_details: bool, view: View<'_>, cx: &Cx<'_>) -> HostRepo
     let details = ReportDetails {
         drains: drain_reasons::own(view),
         sites: sites::results(view, cx),
+        site_groups: sites::groups(view),
+        site_changes: sites::changes(view, cx),
         job_checks: jobs::own_checks(view, cx),
         descriptions: if has_details { details::descriptions(view) } else { Vec::new() },
     };

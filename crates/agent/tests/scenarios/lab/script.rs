@@ -41,6 +41,8 @@ pub(crate) struct Script {
     pub(crate) refusing: BTreeSet<(String, u16)>,
     /// Hosts and ports that never answer such a probe.
     pub(crate) dropping: BTreeSet<(String, u16)>,
+    /// The response to each HTTP probe for one of these sites; `None` if there never is one.
+    pub(crate) sites: BTreeMap<String, Option<&'static str>>,
     /// The certificate of every server that a probe reaches with TLS.
     pub(crate) certificate: Option<Validity>,
     /// Pieces of streams that still arrive. Later ones gather in `stalled`, as in the socket of a frozen agent.
@@ -98,6 +100,8 @@ pub(crate) struct Machine {
     pub(crate) ports: BTreeMap<u16, &'static str>,
     /// The time and target of each plain connection of a probe.
     pub(crate) probed: Vec<(Instant, String, u16)>,
+    /// The time, name and target of each request for one of the script's sites.
+    pub(crate) site_requests: Vec<(Instant, String, String)>,
     /// What such a port sends to a probe that waits for it.
     pub(crate) greeting: &'static [u8],
     /// Its load balancer, if the test needs one that reads its file.
@@ -132,6 +136,9 @@ impl Environment for Script {
             world.post(host, Duration::ZERO, Input::ProbeCertificate { id, validity });
         }
 
+        if perform_for_site(world, host, action) {
+            return;
+        }
         if let (Action::Spawn { id, spawn }, Some(word)) = (action, world.env.refused_word)
             && spawn.command == b"reload"
             && world.hosts[host.index()].file("/lb.cfg").contains(word)
@@ -243,6 +250,22 @@ fn perform_for_proxy(world: &mut World<Script>, host: HostId, action: Action<'_>
     let Some(answer) = outcome else { return false };
     if let Some(answer) = answer {
         world.post(host, Duration::ZERO, answer);
+    }
+    true
+}
+
+/// Returns whether the action is a request for a site with a response of its own.
+fn perform_for_site(world: &mut World<Script>, host: HostId, action: Action<'_>) -> bool {
+    let Action::ProbeUrl { id, probe } = action else { return false };
+    let (now, target) = (world.now, (probe.hosts[0].clone(), probe.port));
+    let site = probe.request.lines().find_map(|line| line.strip_prefix("Host: ")).unwrap_or_default();
+    let Some(response) = world.env.sites.get(site).copied() else { return false };
+
+    world.hosts[host.index()].site_requests.push((now, site.to_owned(), target.0.clone()));
+    if world.env.refusing.contains(&target) {
+        world.post(host, Duration::ZERO, probe_result(id, None));
+    } else if response.is_some() && !world.env.dropping.contains(&target) {
+        world.post(host, Duration::ZERO, probe_result(id, response));
     }
     true
 }

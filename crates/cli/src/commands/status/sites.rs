@@ -7,16 +7,37 @@ use villein_model::status_items::title;
 use villein_rpc::Text;
 use villein_rpc::response::{HostHealth, SiteStatus, Status, StatusItem, StatusList, site_health};
 
-/// The list of all sites, if there are any.
+/// Most sites that are listed one by one.
+const SITES_APART: usize = 8;
+
+/// The list of all sites, if there are any. In a long list, those with the same results share an item.
 pub(super) fn list(status: &Status) -> Option<StatusList> {
     if status.sites.is_empty() {
         return None;
     }
-    let item = |site: &SiteStatus| StatusItem { name: site.name.clone(), text: describe(site).into(), at: 0 };
-    Some(StatusList { title: title::SITES.into(), items: status.sites.iter().map(item).collect() })
+
+    let is_long = status.sites.len() > SITES_APART;
+    let mut groups: Vec<(String, Vec<Text>)> = Vec::new();
+    for site in &status.sites {
+        let text = describe(site);
+        match groups.iter_mut().find(|(other, _)| is_long && *other == text) {
+            Some((_, names)) => names.push(site.name.clone()),
+            None => groups.push((text, vec![site.name.clone()])),
+        }
+    }
+
+    let item = |(text, names): (String, Vec<Text>)| {
+        let name = match &names[..] {
+            [only] => only.clone(),
+            _ => format!("each of {}", listed(&names)).into(),
+        };
+        StatusItem { name, text: text.into(), at: 0 }
+    };
+    Some(StatusList { title: title::SITES.into(), items: groups.into_iter().map(item).collect() })
 }
 
-fn describe(site: &SiteStatus) -> String {
+/// The rest of a sentence that begins with the site.
+pub(in crate::commands) fn describe(site: &SiteStatus) -> String {
     let on_hosts = |words: &str, health| match names(&site.hosts, health) {
         Some(hosts) => format!(", {words} {hosts}"),
         None => String::new(),
@@ -61,6 +82,20 @@ mod tests {
             HostHealth { node: format!("{prefix}{at}").into(), health: health.into() }
         };
         (1..).zip(signs.chars()).map(host).collect()
+    }
+
+    #[test]
+    fn many_sites_with_the_same_results_share_an_item() {
+        let site = |number: usize| SiteStatus {
+            name: format!("s{number}").into(),
+            health: if number == 0 { site_health::UNHEALTHY } else { site_health::HEALTHY }.into(),
+            ..SiteStatus::default()
+        };
+        let status = Status { sites: (0..100).map(site).collect(), ..Status::default() };
+
+        let items = list(&status).expect("there are sites").items;
+        let lines: Vec<String> = items.iter().map(|item| format!("{} {}", item.name, item.text)).collect();
+        assert_eq!(lines, ["s0 fails", "each of s1, s2, s3, s4, s5 and 94 more answers"]);
     }
 
     #[test]

@@ -74,7 +74,9 @@ function withSiteResults(role) {
 }
 
 function dutyHostRow({ node, status, detail, results }) {
-  const chips = results.map(({ site, look: result }) => resultChip("#", site, result));
+  const shown = results.length > SITE_ROWS ? results.toSorted(byTone).slice(0, SITE_ROWS) : results;
+  const chips = shown.map(({ site, look: result }) => resultChip("#", site, result));
+  if (shown.length < results.length) chips.push(make("span", "chip tag", `+${count(results.length - shown.length)} more`));
   return row(["name", hostLink(node)], ["", badge(status)],
     ["quiet", detail && make("p", "", untrusted(detail)), chips.length > 0 && make("span", "chips", chips)]);
 }
@@ -87,7 +89,7 @@ function drawDuty() {
   const status = dutyLook(duty ?? { name: view.duty, holders: [] });
   const headline = `${view.duty}: ${leaders.length ? `runs on ${leaders.join(", ")}` : "no leader"}`;
   drawHeadline(isKnown ? headline : error ?? "Loading…", status.tone);
-  drawProblems([...problemsOf(DUTY_KINDS, view.duty), ...sitesOf(view.duty).flatMap(siteProblems)].map(withoutCause));
+  drawProblems([...problemsOf(DUTY_KINDS, view.duty), ...new Set(sitesOf(view.duty).flatMap(siteProblems))].map(withoutCause));
 
   $("duty").hidden = !isKnown;
   write($("duty-kind"), duty?.lock ? "Lock" : duty?.quorum === false ? "Needs no quorum" : "");

@@ -5,7 +5,14 @@ const OBSERVERS_SHOWN = 4; // those whose requests fail first
 
 const sites = () => cluster.status?.sites ?? [];
 const sitesOf = (duty) => sites().filter(({ duties }) => duties.includes(duty));
-const siteProblems = (site) => problems().filter(({ subject }) => subject === `site ${site.name}`);
+const isUnhealthy = ({ health }) => health === "unhealthy";
+
+/** Many sites that fail together share a problem, which has the name of their check. */
+function siteProblems(site) {
+  const isAffected = ({ code }) => (code === "site-down" ? isUnhealthy(site) : code === "site-host-failing" && site.hosts.some(isUnhealthy));
+  const isShared = (problem) => site.check && problem.subject === `site ${site.check}` && isAffected(problem);
+  return problems().filter((problem) => problem.subject === `site ${site.name}` || isShared(problem));
+}
 
 /** The keys are the values of `health` in the results of a site. */
 const RESULT_LOOKS = {
@@ -27,7 +34,7 @@ function siteLook(site) {
   if (own.length) return look("warning", "Degraded");
   // The operator has accepted the warning, or another problem covers it.
   if (site.health === "unhealthy") return look("neutral", "Intermittent");
-  if (site.hosts.some(({ health }) => health === "unhealthy")) return look("neutral", "Reduced");
+  if (site.hosts.some(isUnhealthy)) return look("neutral", "Reduced");
   return site.health === "healthy" ? look("healthy", "Healthy") : look("neutral", "No result yet");
 }
 
