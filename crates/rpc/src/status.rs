@@ -93,8 +93,6 @@ records! {
         pub runs: Vec<JobRun> = "Runs" unless Vec::<JobRun>::new(),
         /// What is wrong, as the words that follow its name.
         pub problem: Text = "Problem" unless "",
-        /// The remedy for that.
-        pub remedy: Text = "Remedy" unless "",
     }
 
     /// The result of a check that concerns one host.

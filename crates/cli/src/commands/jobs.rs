@@ -53,17 +53,6 @@ pub(super) fn fetch(client: &mut Client) -> Result<Jobs, RpcError> {
     client.call(&Request::Jobs)
 }
 
-/// What `why` prints about the job of this name; `None` if none is known.
-pub(super) fn explain(client: &mut Client, name: &Text, format: Format) -> Option<String> {
-    // The name is more likely a typing error than a job, so a store that is down must not hide that answer.
-    let Jobs { jobs, offset } = fetch(client).ok()?;
-    let job = jobs.iter().find(|job| job.name == *name)?;
-    Some(match format {
-        Format::Json => format!("{:#}\n", job_json(job)),
-        Format::Text => history(job, offset),
-    })
-}
-
 fn start(args: &JobsArgs, name: &Text, format: Format, out: &mut impl Write) -> Outcome {
     if name.is_empty() {
         return Err(Failure::Misuse(Some("-run has an empty value; is a variable not set?")));
@@ -100,24 +89,25 @@ fn listing(jobs: &[JobStatus], offset: i32) -> Vec<u8> {
     text
 }
 
-fn history(job: &JobStatus, offset: i32) -> String {
-    let [name, schedule, zone] = [&job.name, &job.schedule, &job.zone].map(|text| escape::line(text));
-    let next = local_time(job.next, offset);
-    let mut text = format!(
-        "{name} is a job with the schedule \"{schedule}\" ({zone}); its next run is due at {next}.\n"
-    );
+/// The schedule as a sentence, which is not escaped.
+pub(super) fn summary(job: &JobStatus, offset: i32) -> String {
+    let JobStatus { name, schedule, zone, next, .. } = job;
+    format!(
+        "{name} is a job with the schedule '{schedule}' ({zone}); its next run is due at {}.",
+        local_time(*next, offset)
+    )
+}
 
-    let mut line = |line: String| writeln!(text, "{line}").expect("a String takes everything");
-    if !job.problem.is_empty() {
-        line(format!("It {}", escape::line(&job.problem)));
-        line(format!("Remedy: {}", escape::line(&job.remedy)));
-    }
+/// The last runs for `why`, the oldest first.
+pub(super) fn history(job: &JobStatus, offset: i32) -> String {
     if job.runs.is_empty() {
-        line("It has not run yet.".to_owned());
+        return "It has not run yet.\n".to_owned();
     }
+    let mut text = "Last runs\n".to_owned();
     for run in job.runs.iter().rev() {
         let origin = if run.scheduled == 0 { " (started by an operator)" } else { "" };
-        line(format!("{}  {}{origin}", local_time(run.started, offset), describe(run)));
+        writeln!(text, "  {}  {}{origin}", local_time(run.started, offset), describe(run))
+            .expect("a String takes everything");
     }
     text
 }

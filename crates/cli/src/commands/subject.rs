@@ -85,7 +85,7 @@ impl Subject {
         // No problem says that something was retired, or that a leader has gone since the last survey.
         let is_present = match duty {
             Some(duty) => duty.is_running(),
-            None => service.is_some_and(Explanation::has_instances),
+            None => service.is_some_and(Explanation::is_offered),
         };
         let (verdict, headline) = if self.cluster.verdict == verdict::UNSURE {
             (verdict::UNSURE, self.cluster.headline.to_string())

@@ -22,7 +22,7 @@ use villein_rpc::response::{Account, Trace};
 use villein_rpc::{Client, Request, RpcError, Text};
 
 use self::service::Explanation;
-use super::{Format, doctor, jobs, output_format, suggest};
+use super::{Format, doctor, output_format, suggest};
 use crate::args::AskArgs;
 use crate::terminal::{Colour, Terminal};
 
@@ -83,12 +83,6 @@ fn explain(
         && let Some(service) = Explanation::fetch(client, account)?
     {
         return Ok(Some(if format == Format::Json { service.json() } else { service.text(terminal) }));
-    }
-    if account.status.is_empty()
-        && account.traces.is_empty()
-        && let Some(text) = jobs::explain(client, &account.node, format)
-    {
-        return Ok(Some(text));
     }
 
     if account.is_service && format == Format::Text {

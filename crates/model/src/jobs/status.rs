@@ -27,7 +27,6 @@ pub fn job_status(name: &str, record: &Record, trouble: Option<Trouble<'_>>, now
         runs.push(run_status(run, outcome));
     }
 
-    let problem = trouble.map(|trouble| trouble.problem(name, now));
     JobStatus {
         name: name.into(),
         health: trouble.map_or("healthy", Trouble::health).into(),
@@ -36,8 +35,7 @@ pub fn job_status(name: &str, record: &Record, trouble: Option<Trouble<'_>>, now
         zone: record.zone.as_str().into(),
         next: record.next.unwrap_or(0),
         runs,
-        problem: problem.as_ref().map_or_default(|problem| problem.text().into()),
-        remedy: problem.map_or_default(|problem| problem.remedy.into()),
+        problem: trouble.map_or_default(|trouble| trouble.problem(name, now).text().into()),
     }
 }
 

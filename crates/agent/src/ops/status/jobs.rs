@@ -4,7 +4,7 @@ use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{JobsClient, KvAsk, KvClient, RequestId, Response};
 use crate::problems::reports::gathered::Gathered;
-use villein_core::store::kv::{Error, Found, Outcome, Scope};
+use villein_core::store::kv::{Found, Outcome, Scope};
 use villein_model::account::Account;
 use villein_model::jobs::{self, KEY_PREFIX, Record, is_alive, job_status};
 use villein_model::kv::describe;
@@ -16,16 +16,12 @@ use villein_rpc::response::{HostHealth, JobStatus, StatusItem};
 
 /// Serves `jobs`.
 pub(crate) fn list(client: RequestId, cx: &mut Cx<'_>) {
-    if cx.voters.are_known && cx.voters.managed().is_none() && cx.stale.is_none() {
-        return respond(client, &Err(Error::NoStore), cx);
-    }
     read_records(JobsClient::List(client), Account::Anonymous, cx);
 }
 
 pub(crate) fn respond(client: RequestId, outcome: &Outcome, cx: &mut Cx<'_>) {
     let records = match outcome {
         Ok(found) => current_records(found),
-        Err(Error::NoStore) => Vec::new(),
         Err(error) => return cx.respond(client, Response::Unavailable(describe(*error))),
     };
     let jobs =

@@ -1,4 +1,5 @@
 //! Explains a service for `why`, `doctor` and `status`: the instances that get no traffic, the problems, and the recent changes.
+//! A job has the problems of a service, so its last runs are shown here too.
 //!
 //! Invariant: the length of the text does not grow with the service.
 
@@ -9,16 +10,17 @@ use villein_agent::ops::status::problems_json;
 use villein_agent::ops::why::service_problems;
 use villein_client::catalog::Catalog;
 use villein_client::warn;
+use villein_model::jobs::job_json;
 use villein_model::problem::listed;
 use villein_model::render::instances::{self, Reasons};
 use villein_model::service::{Health, Instance, is_name};
 use villein_model::status_items::{InstanceLine, OutOfServiceLine, title};
 use villein_model::text::escape;
-use villein_rpc::response::{Account, Status, StatusFault, StatusItem, Trace};
+use villein_rpc::response::{Account, JobStatus, Status, StatusFault, StatusItem, Trace};
 use villein_rpc::{Client, RpcError, Text};
 
 use super::{sections, trace_json};
-use crate::commands::{members, services};
+use crate::commands::{jobs, members, services};
 use crate::terminal::Terminal;
 
 /// Hosts that are asked for the results of their checks. Each one costs a request.
@@ -36,7 +38,11 @@ pub(in crate::commands) struct Explanation {
     changes: Vec<Trace>,
     /// Whether the agent is partitioned, or has not joined yet.
     is_stale: bool,
+    /// Whether its instances watch work that Villein does not start.
     is_job: bool,
+    /// The entry of `jobs` with this name, and the agent's offset from UTC.
+    job: Option<JobStatus>,
+    offset: i32,
 }
 
 struct Row {
@@ -65,7 +71,8 @@ impl Explanation {
 
         let cluster = client.status(Text::default())?;
         let mut problems = service_problems(name, &all, &cluster.faults);
-        if all.is_empty() && !account.is_service && problems.is_empty() {
+        let job = cluster.jobs.iter().find(|job| job.name == *name && !job.schedule.is_empty()).cloned();
+        if all.is_empty() && !account.is_service && problems.is_empty() && job.is_none() {
             return Ok(None);
         }
         members::incomplete_warning(&catalog.incomplete).into_iter().for_each(warn);
@@ -98,6 +105,8 @@ impl Explanation {
             changes: account.service_changes.clone(),
             is_stale: !catalog.incomplete.is_empty(),
             is_job,
+            job,
+            offset: cluster.offset,
         }))
     }
 
@@ -106,8 +115,9 @@ impl Explanation {
         self.problems.is_empty() && !self.is_stale
     }
 
-    pub(in crate::commands) fn has_instances(&self) -> bool {
-        !self.instances.is_empty()
+    /// Whether a host has an instance of it, or the job.
+    pub(in crate::commands) fn is_offered(&self) -> bool {
+        !self.instances.is_empty() || self.job.is_some()
     }
 
     pub(in crate::commands) fn problems(&self) -> &[StatusFault] {
@@ -121,6 +131,14 @@ impl Explanation {
 
     /// Its state as a sentence, which is not escaped.
     pub(in crate::commands) fn summary(&self) -> String {
+        match &self.job {
+            Some(job) if self.instances.is_empty() => jobs::summary(job, self.offset),
+            Some(job) => format!("{} {}", self.summary_of_service(), jobs::summary(job, self.offset)),
+            None => self.summary_of_service(),
+        }
+    }
+
+    fn summary_of_service(&self) -> String {
         if self.instances.is_empty() && self.is_well() {
             return format!(
                 "{} is a service; 0/0 healthy. No host offers it, which counts as no problem after a stop or a removal.",
@@ -157,11 +175,12 @@ impl Explanation {
         if !self.problems.is_empty() {
             sections.push(sections::problems(&self.problems, terminal));
         }
-        sections.push(if self.changes.is_empty() {
-            "This agent has recorded no change of its instances.\n".to_owned()
-        } else {
-            sections::changes(&self.changes)
-        });
+        sections.extend(self.job.as_ref().map(|job| jobs::history(job, self.offset)));
+        if !self.changes.is_empty() {
+            sections.push(sections::changes(&self.changes));
+        } else if self.job.is_none() {
+            sections.push("This agent has recorded no change of its instances.\n".to_owned());
+        }
         sections.join("\n")
     }
 
@@ -192,14 +211,18 @@ impl Explanation {
     /// One line. It begins with the keys that the answer about a member has.
     pub(super) fn json(&self) -> String {
         let changes = self.changes();
-        let object = json!({
+        let is_only_job = self.job.is_some() && self.instances.is_empty();
+        let mut object = json!({
             "node": self.name.to_string(),
-            "status": "service",
+            "status": if is_only_job { "job" } else { "service" },
             "failures": changes.iter().filter(|change| change.kind == Health::Unhealthy.word()).count(),
             "history": changes.iter().map(trace_json).collect::<Value>(),
             "instances": self.instances.iter().map(|one| &one.json).collect::<Vec<_>>(),
             "problems": problems_json(&self.problems),
         });
+        if let Some(job) = &self.job {
+            object["job"] = job_json(job);
+        }
         format!("{object}\n")
     }
 }

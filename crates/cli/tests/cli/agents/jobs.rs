@@ -2,7 +2,7 @@
 
 use super::voters::cluster;
 use crate::support::host::{Host, succeeds, villein};
-use crate::support::{Program, Runtime, first, run, wait_until};
+use crate::support::{Program, Runtime, TempDir, first, run, wait_until};
 use serde_json::{Value, json};
 use std::fs;
 use std::process::Command;
@@ -26,7 +26,7 @@ fn configure(host: &Host, jobs: &Value) {
 fn await_result(host: &Host, name: &str, result: Option<&str>) -> Value {
     let list = || {
         let printed = villein(host, &format!("jobs -format=json {name}")).stdout;
-        serde_json::from_str::<Value>(&printed).unwrap_or_default()["jobs"][0].take()
+        serde_json::from_str::<Value>(&printed).unwrap_or_default()["jobs"][0].clone()
     };
     first("the job has its result", list, |job| {
         job["name"] == name && job["runs"][0]["result"].as_str() == result
@@ -68,15 +68,19 @@ fn failed_run_is_reported_until_a_success_and_a_drained_host_takes_none(runtime:
     assert_eq!(await_result(observer, "backup", Some("failed"))["health"], "failed");
     assert!(succeeds(observer, "jobs -run=backup").starts_with("Started backup on job1."));
     await_status(observer, "Jobs: backup on time");
+    assert!(
+        succeeds(observer, "doctor backup")
+            .starts_with("backup is a job with the schedule '0 0 29 2 *' (UTC)")
+    );
 
     configure(one, &json!([]));
     first("the job is gone", || villein(observer, "jobs backup"), |printed| printed.status == Some(1));
     let refused = villein(observer, "jobs -run=backup");
-    assert!(refused.status == Some(1) && refused.stderr.contains("no host has a job named"), "{refused:?}");
+    assert!(refused.status == Some(1) && refused.stdout.contains("no host has a job named"), "{refused:?}");
 }
 
 fn run_survives_a_restart_and_is_lost_with_its_guard(runtime: Runtime) {
-    let settings = |dir: &crate::support::TempDir| json!({"run_dir": dir.path("run")});
+    let settings = |dir: &TempDir| json!({"run_dir": dir.path("run")});
     let mut host = Host::new("runs", &runtime.here("127.69.152.1"), runtime, settings);
     succeeds(&host, "init");
     let [started, release] = ["started", "release"].map(|file| host.dir.path(file).display().to_string());
@@ -95,7 +99,7 @@ fn run_survives_a_restart_and_is_lost_with_its_guard(runtime: Runtime) {
 
     await_result(&host, "long", None);
     start(&host, 1);
-    assert!(villein(&host, "jobs -run=long").stderr.contains("long is already running on runs"));
+    assert!(villein(&host, "jobs -run=long").stdout.contains("long is already running on runs"));
     host.restart("TERM");
     fs::write(&release, "").expect("the directory is writable");
     await_result(&host, "long", Some("succeeded"));
