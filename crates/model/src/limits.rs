@@ -14,7 +14,7 @@ pub const ALERT_EFFECTS: usize = 3;
 /// Live alerts up to which moves are entered, and the most that a ledger holds: there is a shared one for each code and severity.
 /// Both exceed [`ALERTS`], because release 0.6 may have filled the ledger.
 pub const ALERTS_WITH_MOVES: usize = ALERTS + 20;
-pub(crate) const ALERTS_MAX: usize = ALERTS_WITH_MOVES + 130;
+pub(crate) const ALERTS_MAX: usize = ALERTS_WITH_MOVES + 140;
 
 /// Problems that a shared alert tells apart: more than a cluster has hosts. Further ones are only counted.
 pub const ALERT_SHARED_KEYS: usize = 6000;

@@ -69,9 +69,7 @@ impl Agent {
             Body::Ended(body) => self.send(duties::Input::ConfirmEnded(id, &body.name), out),
             Body::MoveDuty(body) => self.send(duties::Input::Move(id, body), out),
             Body::DismissMoves(body) => self.send(duties::Input::DismissMoves(id, &body.name), out),
-            Body::Jobs => with_cx!(self, out, |cx| status::jobs::list(id, cx)),
-            Body::RunJob(body) => self.send(jobs::Input::Run(id, &body.name), out),
-            Body::JobReport(body) => self.send(jobs::Input::Guard(id, body), out),
+            Body::Jobs | Body::RunJob(_) | Body::JobReport(_) => self.on_job(id, body, out),
             Body::NotifyTest => with_cx!(self, out, |cx| self.parts.alerts.send_test(id, cx)),
             Body::Voters => self.send_to_store(store::Input::List(id), out),
             Body::ChangeVoters(body) => self.send_to_store(store::Input::Change(id, body), out),
@@ -170,6 +168,15 @@ impl Agent {
                 self.send(exec::Input::Proof(RequestId { seq: body.exec, ..id }, &body.proof), out);
             }
             _ => unreachable!("only the requests of exec are routed here"),
+        }
+    }
+
+    fn on_job(&mut self, id: RequestId, body: Body, out: &mut Outbox) {
+        match body {
+            Body::Jobs => with_cx!(self, out, |cx| status::jobs::list(id, cx)),
+            Body::RunJob(body) => self.send(jobs::Input::Run(id, &body.name), out),
+            Body::JobReport(body) => self.send(jobs::Input::Guard(id, body), out),
+            _ => unreachable!("only the requests about jobs are routed here"),
         }
     }
 
