@@ -119,7 +119,7 @@ commands! {
     Info(InfoArgs) = "info",
     /// Set up the voters of a cluster, and print a join token
     Init(InitArgs) = "init",
-    /// List scheduled jobs with their last and next run, or start one
+    /// List scheduled jobs and their runs, or start one
     Jobs(JobsArgs) = "jobs",
     /// Join the agent to a cluster
     Join(JoinArgs) = "join",

@@ -235,7 +235,7 @@ Exits with the status of COMMAND, or 128 plus the number of the signal that
 killed it, but never with 0 if the lease was lost while COMMAND ran. With -try
 or -timeout, exits with 75 if the lock is not available.
 
-To run a command on a schedule, use the setting \"jobs\": see 'villein jobs -help'.";
+To run a command on a schedule, see 'villein jobs -help'.";
 
 pub(crate) const JOBS_NOTES: &str = "\
 A job runs on one of the hosts that have it in their configuration:

@@ -226,7 +226,7 @@ remedies! {
     misspelled_service() = "compare the name in the template with 'villein services', correct it, and run 'villein reload'; if the name is right, start an instance, or add file-service-misspelled to accept_warnings";
     unoffered_service() = "nothing, if the service is not in use yet; otherwise compare the name in the template with 'villein services'";
     invalid_value(key) = "store a valid value, or delete the key; to see it, run 'sudo villein kv get {key}'";
-    empty_prefix(prefix) = "store a key with 'sudo villein kv put {prefix}NAME -', or correct the entry's 'prefix'; files that are no longer needed must be deleted by hand";
+    empty_prefix(prefix) = "store a key below {prefix} with 'villein kv put', or correct the entry's 'prefix'; files that are no longer needed must be deleted by hand";
     failing_copy(key) = "correct what the error names: the file's owner, its commands, or the value, whose size 'sudo villein kv get {key} | wc -c' shows; the agent retries automatically";
     replaced_mount() = "run 'docker restart' for the container, and let no other program replace the file; or mount its directory instead";
     unseen_mounts() = "compare the files with the mounts in 'docker inspect', and mount their directories, or set \"in_place\": true";

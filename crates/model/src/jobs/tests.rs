@@ -231,7 +231,8 @@ fn record_from_the_future_is_reported_and_blocks_nothing() {
 fn first_format_is_read() {
     let stored = br#"{"keeper":"a","schedule":"0 3 * * *","zone":"UTC","next":1798858800,"updated":1798772400,
         "is_requested":false,"missed":null,"succeeded":null,"runs":[{"host":"a","lease":1,"scheduled":1798772400,
-        "started":1798772400,"ended":1798772400,"outcome":{"failed":3}}],"claimed":[{"first":1798761600,"last":1798772400}]}"#;
+        "started":1798772400,"ended":1798772400,"outcome":{"failed":3}}],
+        "claimed":[{"first":1798761600,"last":1798761600},{"first":1798771800,"last":1798772400}]}"#;
     let host = Host::new("a", "0 3 * * *", START);
     let mut record = host.declare();
     host.run(&mut record, START + 3 * HOUR, Outcome::Failed(3));
