@@ -232,6 +232,7 @@ remedies! {
     unseen_mounts() = "compare the files with the mounts in 'docker inspect', and mount their directories, or set \"in_place\": true";
     unreachable_backend(port) = "allow TCP port {port} from the load balancers in the firewall of each backend, and check with 'ss -lntp' there that the service listens on that address";
     probed_mysql() = "remove \"probe_backends\" from the file's entry, and run 'villein reload'; 'mysqladmin flush-hosts' on the server lifts a ban";
+    unresolved_name(name) = "run 'getent ahosts {name}' on that host; correct its resolver, or the instance's address";
     file_warning() = "correct the member's name or tags (see 'villein members'), or change the file's entry or template and run 'villein reload'";
     failed_handler() = "read its output with 'journalctl -u villein' on that host";
     dropped_events() = "send the lost events again with 'villein event'; make the handler faster, or give it a higher 'concurrency' or 'queue'";

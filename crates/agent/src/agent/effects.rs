@@ -72,6 +72,7 @@ impl Agent {
                 Effect::ResumeReload => self.resume_preview(out),
                 Effect::RefreshFiles => self.send(files::Input::Refresh, out),
                 Effect::ReadManifest => self.send(files::Input::ReadManifest, out),
+                Effect::ResolveForPreview(names) => self.send(files::Input::ResolveForPreview(names), out),
                 Effect::InspectStore => self.send_to_store(store::Input::Inspect, out),
                 Effect::StoreInspected(voters) => self.on_store_inspected(voters, out),
                 Effect::HandlerEnded(program, failure) => {

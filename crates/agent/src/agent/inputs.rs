@@ -106,6 +106,8 @@ impl Agent {
     fn on_resolved(&mut self, id: ResolveId, result: Result<&[SocketAddr], &str>, out: &mut Outbox) {
         if dns::is_target_lookup(id) {
             self.send(dns::Input::Resolved(id, result.ok()), out);
+        } else if files::is_address_lookup(id) {
+            self.send(files::Input::Resolved(id, result), out);
         } else {
             self.send(cluster::Input::Resolved(id, result), out);
         }

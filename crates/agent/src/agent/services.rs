@@ -124,7 +124,8 @@ impl Agent {
                 self.parts.departures.on_gone(event.service().0, &event.host().name, self.clock.now);
             }
             events.push(event);
-            for_handlers.extend((audience == Audience::All).then_some(event));
+            // Scripts and the library expect an IP address.
+            for_handlers.extend((audience == Audience::All && event.is_routable()).then_some(event));
         }
         if !for_handlers.is_empty() {
             self.send(handlers::Input::Services(&for_handlers), out);
@@ -133,8 +134,11 @@ impl Agent {
             with_cx!(self, out, |cx| self.parts.queued_departures.on_reported(cx));
         }
         if !events.is_empty() {
+            let routable: Vec<_> = events.iter().copied().filter(|event| event.is_routable()).collect();
             with_cx!(self, out, |cx| {
-                self.rpc.watch_services(&events, cx);
+                if !routable.is_empty() {
+                    self.rpc.watch_services(&routable, cx);
+                }
                 self.http.publish(|cx| Some(records::services(&events, cx.clock)), cx);
             });
         }

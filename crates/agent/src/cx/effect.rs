@@ -96,6 +96,8 @@ pub(crate) enum Effect {
     RecordFileStamp(FileKey, Text),
     /// Write the snapshot now, and have the driver answer when it is synced.
     SyncSnapshot,
+    /// A preview of a generated file needs the addresses of these DNS names.
+    ResolveForPreview(std::collections::BTreeSet<String>),
     /// A generated file that a TLS listener uses has new contents.
     TlsFileWritten(std::path::PathBuf),
     /// Contact the seeds now, because this host is about to take a duty without having heard its leader.

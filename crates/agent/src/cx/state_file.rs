@@ -26,6 +26,7 @@ const RECORDS_WRITE_RATE: usize = 400;
 /// A file in which the agent stores state for its next run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StateFile {
+    Addresses,
     Alerts,
     Catalog,
     Deadlines,
@@ -132,6 +133,7 @@ impl StateFile {
     /// The file's extension, and who gets the results of its operations.
     fn row(self) -> (&'static str, FileOwner) {
         match self {
+            StateFile::Addresses => ("addresses", FileOwner::Files),
             StateFile::Alerts => ("alerts", FileOwner::Alerts),
             StateFile::Catalog => ("catalog", FileOwner::Catalog),
             StateFile::Deadlines => ("deadlines", FileOwner::Instances),
@@ -165,7 +167,7 @@ impl StateFile {
             StateFile::Deadlines if settings.snapshot_path.is_some() => in_run_dir(),
             StateFile::Health if settings.snapshot_path.is_none() => in_run_dir(),
             StateFile::Deadlines | StateFile::Health => None,
-            StateFile::Instances => settings.state_file(extension).or_else(in_run_dir),
+            StateFile::Addresses | StateFile::Instances => settings.state_file(extension).or_else(in_run_dir),
             _ => settings.state_file(extension),
         }
     }

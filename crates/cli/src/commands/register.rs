@@ -85,7 +85,7 @@ fn tags(words: &[Text]) -> Result<TextMap, Failure> {
 fn replaced_port(catalog: &Catalog, new: &Register) -> Option<u16> {
     let id = if new.id.is_empty() { &new.name } else { &new.id };
     let old = catalog.services.on(catalog.stat("agent", "name")?).find(|one| *id == *one.id())?;
-    Some(old.addr().port()).filter(|port| u64::from(*port) != new.port)
+    Some(old.port()).filter(|port| u64::from(*port) != new.port)
 }
 
 /// Says where an instance is that this host does not have, or else which IDs it has.
@@ -134,7 +134,7 @@ pub(crate) fn deregister(args: &DeregisterArgs, out: &mut impl Write) -> Outcome
     Ok(())
 }
 
-/// The service of this host's instance with this ID, if it has no other instance. Only routable instances can vanish.
+/// The service of this host's instance with this ID, if it has no other instance. Only backends can vanish.
 fn service_of_last_instance(rpc: &RpcArgs, id: &Text) -> Option<Text> {
     let catalog = Catalog::fetch(&mut connect_quietly_with(rpc, OwnerCheck::ForToken)?, &[]).ok()?;
     let own = catalog.services.on(catalog.stat("agent", "name")?).find(|one| *id == *one.id())?;

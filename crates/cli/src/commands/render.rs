@@ -1,6 +1,7 @@
 //! `render`: generates a file from the agent's member list. Prints it, or installs it as the agent does: check,
 //! replace, reload, and roll back on failure.
 
+mod addresses;
 mod entries;
 
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -70,7 +71,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         entries::warn_of_other_settings(Path::new(&template.name), args);
     }
     let leaders = leaders(&catalog);
-    let Catalog { mut members, services, expelled, https, incomplete: doubt, .. } = catalog;
+    let Catalog { mut members, services, expelled, https, incomplete: doubt, stats, .. } = catalog;
     if !doubt.is_empty() && doubt != incomplete::FIRST {
         let why =
             b"The member list is incomplete: this agent has not joined yet, is partitioned, or is leaving.";
@@ -98,6 +99,9 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     if has_values {
         fetch_values(&mut client, &mut extras, |extras| drop(extras.render(&form, &chosen, &me, None)))?;
     }
+    addresses::fetch(&mut extras, &chosen, &stats, &me, |extras| {
+        drop(extras.render(&form, &chosen, &me, None))
+    });
     let make = |now: Option<&[u8]>| {
         let contents = extras.render(&form, &chosen, &me, now)?;
         for why in contents.left_out.iter().chain(extras.invalid_keys().values()) {

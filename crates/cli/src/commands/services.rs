@@ -139,7 +139,7 @@ fn filters(args: &ServicesArgs) -> Result<(InstanceFilter, Vec<Health>), Failure
 /// Explains a service that exists, but to which no traffic can be sent.
 fn unlisted(name: &Text) -> String {
     format!(
-        "The service '{name}' is not listed, because it has no port or no IP address. Run 'villein why {name}' for its health."
+        "The service '{name}' is not listed, because it has no port. Run 'villein why {name}' for its health."
     )
 }
 
@@ -164,8 +164,8 @@ fn unavailable(name: &str, offered: &[&str]) -> String {
 /// `web1:8080`, and for an instance with an ID or an address of its own `web1:8080 (shop-1)` or `10.0.0.9:80 (db on web1)`.
 fn place(one: &Instance<'_>) -> String {
     let (host, addr, id) = (&one.host().name, one.addr(), one.id());
-    if one.host().addr.ip() != addr.ip() {
-        format!("{addr} ({id} on {host})")
+    if !one.is_on_host() {
+        format!("{} ({id} on {host})", one.socket_text())
     } else if one.has_own_id() {
         format!("{host}:{} ({id})", addr.port())
     } else {
@@ -206,13 +206,13 @@ fn rows(
         // Instances with IDs have a port each, so they are not grouped by it.
         let (mut healthy, named): (Vec<&Instance<'_>>, Vec<&Instance<'_>>) =
             healthy.into_iter().partition(is_plain);
-        healthy.sort_by_key(|one| one.addr().port());
+        healthy.sort_by_key(|one| one.port());
         let group = |group: &[&Instance<'_>]| match group.len() {
-            count if count > NAMED && !is_whole => format!("{count} hosts, port {}", group[0].addr().port()),
+            count if count > NAMED && !is_whole => format!("{count} hosts, port {}", group[0].port()),
             _ => group.iter().map(|one| place(one)).collect::<Vec<_>>().join("  "),
         };
         let groups: Vec<String> =
-            healthy.chunk_by(|one, other| one.addr().port() == other.addr().port()).map(group).collect();
+            healthy.chunk_by(|one, other| one.port() == other.port()).map(group).collect();
         out.sort_by_cached_key(|one| reasons.why(**one));
         let out = out.chunk_by(|one, other| reasons.why(**one) == reasons.why(**other)).flat_map(|alike| {
             let health = alike[0].health;

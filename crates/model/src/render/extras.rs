@@ -1,5 +1,6 @@
 //! What files get beyond their [`Chosen`] members: the leaders of duties, instances in every state, values, and listeners with TLS.
 
+use super::external::{Addresses, Externals};
 use super::mirrored::Mirrored;
 use super::revision::Revision;
 use super::selector::{Choice, Chosen};
@@ -15,11 +16,14 @@ pub use villein_template::{Lookup, Values};
 use villein_template::{Names, Reads};
 
 /// The sources of the variables `leaders` and `all_instances`.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Extras {
     /// Each with the name of its duty.
     pub(super) leaders: Vec<(String, Host)>,
     pub instances: Vec<AnyInstance>,
+    pub(super) externals: Externals,
+    /// The addresses of the [DNS names](Extras::dns_names) among its instances.
+    pub addresses: Arc<Addresses>,
     /// The targets that Prometheus must scrape with TLS.
     pub https: Vec<HttpsListener>,
     /// Set if the template reads values of the store.
@@ -87,7 +91,26 @@ impl Extras {
 
         let https =
             if matches!(form, Form::Prometheus { .. }) { https::listeners(services) } else { Vec::new() };
-        Extras { leaders, instances, https, ..Extras::default() }
+        let is_template = matches!(form, Form::Template(_));
+        let externals =
+            if is_template { Externals::of(names, choice, services) } else { Externals::default() };
+        Extras { leaders, instances, externals, https, ..Extras::default() }
+    }
+
+    /// Whether a template may get an instance that has a DNS name, or several declarations.
+    pub fn has_externals(&self) -> bool {
+        !self.externals.is_empty()
+    }
+
+    /// After a render: the instances that the template has read and that have a DNS name, each after that name in lower case.
+    pub fn dns_names<'a>(&'a self, chosen: &'a Chosen) -> Vec<(&'a str, &'a Host)> {
+        if !self.has_externals() {
+            return Vec::new();
+        }
+        let read = self.reads.names();
+        let of_services = chosen.services.iter().filter(|(service, _)| read.contains(service));
+        let hosts = chosen.members.iter().chain(of_services.map(|(_, host)| host));
+        hosts.filter_map(|host| Some((self.externals.dns_name(host)?, host))).collect()
     }
 
     /// The services of its healthy instances. Names can be repeated.
@@ -102,6 +125,8 @@ impl Extras {
         Extras {
             leaders: self.leaders.clone(),
             instances: others.cloned().collect(),
+            externals: self.externals.clone(),
+            addresses: self.addresses.clone(),
             https: self.https.clone(),
             values: self.values.clone(),
             hides_values: self.hides_values,
@@ -125,6 +150,12 @@ impl Extras {
         now: Option<&[u8]>,
     ) -> Result<Contents, String> {
         match form {
+            Form::Template(template) if self.has_externals() => {
+                let chosen = self.externals.apply(chosen, &self.addresses, me);
+                let instances = self.externals.apply_to_all(&self.instances, me);
+                let extras = Extras { instances, ..self.clone() };
+                template::render_with(template, (&chosen.members, &chosen.services), &extras, me)
+            }
             Form::Template(template) => {
                 template::render_with(template, (&chosen.members, &chosen.services), self, me)
             }

@@ -5,7 +5,6 @@ use crate::service::{Health, Instance};
 use crate::text::gojson::text;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use villein_core::member::Tags;
 use villein_core::text::Text;
 use villein_rpc::response::StatusFault;
@@ -17,8 +16,9 @@ pub struct Row {
     pub service: String,
     /// Name of the host.
     pub host: Text,
-    /// Its address, which is usually that of the host, and its port.
-    pub addr: SocketAddr,
+    /// Its DNS name or its IP address, which is usually that of the host.
+    pub address: String,
+    pub port: u16,
     /// Tags of the host, with those of the service on top.
     pub tags: Tags,
     /// `well`, `ill`, `starting`, `drained`, `out`, `failed` or `gone`.
@@ -32,7 +32,8 @@ impl Row {
         Row {
             service: one.service().0.to_owned(),
             host: one.host().name.clone(),
-            addr: one.addr(),
+            address: one.address_text(),
+            port: one.port(),
             tags: one.tags(),
             state: one.health.value(),
             why: reasons.why(one),
@@ -43,7 +44,7 @@ impl Row {
         let tags: Map<String, Value> =
             self.tags.iter().map(|(name, value)| (name.to_string(), text(value))).collect();
         json!({
-            "service": self.service, "host": text(&self.host), "address": self.addr.ip(), "port": self.addr.port(),
+            "service": self.service, "host": text(&self.host), "address": self.address, "port": self.port,
             "state": self.state, "why": self.why, "tags": tags, "id": id,
         })
     }

@@ -53,6 +53,7 @@ pub fn instances(
             continue;
         }
         let unserved = services.on(&member.name).filter(|one| is_down(one.service().0) && !one.may_fail());
+        let unserved = unserved.filter(|one| one.is_routable() || matches!(form, Form::Template(_)));
         for mut one in unserved.map(Instance::endpoint) {
             if matches!(one.service.state, State::Well | State::Ill) {
                 one.service.state = State::Well;

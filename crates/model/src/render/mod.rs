@@ -5,6 +5,7 @@
 
 mod ansible;
 pub mod duties;
+pub mod external;
 pub mod extras;
 pub mod hosts;
 pub mod instances;

@@ -78,10 +78,19 @@ impl Choice {
 
     /// The same for a member with this state of its instances.
     pub fn records_on(&self, member: &Member, host: Option<&Provider>) -> Vec<Member> {
+        self.records_among(member, host.into_iter().flat_map(Provider::announced))
+    }
+
+    /// The same as [`records`](Choice::records) for a template, which also gets the instances that have a DNS name.
+    pub fn template_records(&self, member: &Member, services: &Services) -> Vec<Member> {
+        self.records_among(member, announced(member, services))
+    }
+
+    fn records_among<'a>(&self, member: &Member, all: impl Iterator<Item = Instance<'a>>) -> Vec<Member> {
         if self.service.is_none() {
             return self.member(member).into_iter().collect();
         }
-        let own = host.into_iter().flat_map(Provider::announced).filter(|one| self.is_for(one.service().0));
+        let own = all.filter(|one| self.is_for(one.service().0));
         own.map(|one| record::of(&one.endpoint(), member))
             .filter(|record| self.filter.matches_record(record))
             .collect()
@@ -134,7 +143,7 @@ fn is_in_service(record: &Member) -> bool {
 
 /// Includes the instances of a host that has left, because it keeps its name in a hosts file while it reboots.
 fn announced<'a>(member: &Member, services: &'a Services) -> impl Iterator<Item = Instance<'a>> {
-    services.provider(&member.name).into_iter().flat_map(|provider| provider.announced())
+    services.provider(&member.name).into_iter().flat_map(|provider| provider.announced_backends())
 }
 
 /// What decides whether a member counts. Copying the other tags of all members would take most of a render's time.
@@ -194,7 +203,9 @@ pub fn choose_services(
         };
         if only_counts {
             chosen.members.extend(choice.filter.matches_record(member).then(|| counted(member)));
-        } else if matches!(form, Form::Template(_) | Form::Prometheus { .. }) {
+        } else if matches!(form, Form::Template(_)) {
+            chosen.members.extend(choice.template_records(member, services).into_iter().map(&mut host));
+        } else if matches!(form, Form::Prometheus { .. }) {
             chosen.members.extend(choice.records(member, services).into_iter().map(&mut host));
         } else {
             chosen.members.extend(choice.host(member, services).map(&mut host));

@@ -87,13 +87,13 @@ impl<'a> Change<'a> {
 
     /// The events for the removed instances.
     pub fn gone(&self) -> impl Iterator<Item = Instance<'a>> {
-        self.removed.iter().filter(|old| old.is_routable()).map(|old| old.gone())
+        self.removed.iter().filter(|old| old.is_backend()).map(|old| old.gone())
     }
 
     /// What listeners are told: first the instances that are gone, then those with a new health or new tags of their own.
     pub fn events(&self) -> impl Iterator<Item = Instance<'a>> {
         let visible = self.changed.iter().filter(|(old, new)| {
-            new.is_routable() && old.is_none_or(|old| old.health != new.health || !old.is_defined_as(*new))
+            new.is_backend() && old.is_none_or(|old| old.health != new.health || !old.is_defined_as(*new))
         });
         self.gone().chain(visible.map(|(_, new)| *new))
     }
@@ -106,11 +106,11 @@ fn sorted<'a>(instances: impl Iterator<Item = Instance<'a>>) -> Vec<Instance<'a>
 }
 
 /// A listener may keep its list by any of these, as text, so a new spelling makes a new instance.
-fn key(one: Instance<'_>) -> (&[u8], &str, SocketAddr) {
-    (one.raw_id(), one.service().0, one.addr())
+fn key(one: Instance<'_>) -> (&[u8], &str, SocketAddr, Option<(Option<String>, u16)>) {
+    (one.raw_id(), one.service().0, one.addr(), one.target())
 }
 
-/// Standard input of a handler: host, address, service, port and state, with tabs between them.
+/// Standard input of a handler: host, address, service, port and state, with tabs between them. The instances must be routable.
 pub fn lines(events: &[Instance<'_>]) -> Vec<u8> {
     let line = |one: &Instance<'_>| {
         let (host, addr) = (escape::line(&one.host().name).replace('\t', "\\t"), one.addr());

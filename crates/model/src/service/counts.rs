@@ -1,9 +1,10 @@
-//! The number of routable instances of each service, by health. `status` and the metrics read it instead of the instances.
+//! The number of backends of each service, by health. `status` and the metrics read it instead of the instances.
 //!
-//! Invariant: a service has an entry exactly while it has a routable instance.
+//! A backend that [several hosts declare](super::external) counts once. Invariant: a service has an entry exactly while it has a backend.
 
 use std::collections::BTreeMap;
 
+use super::external::Place;
 use super::{Health, Instance, Provider, ServiceName};
 
 /// The counts of all services, by their names in lower case.
@@ -16,6 +17,8 @@ pub struct ServiceCount {
     /// Whether any instance has been in another state than starting, since the service has had instances.
     has_had_result: bool,
     by_health: [usize; Health::PRESENT.len()],
+    /// The health of each declaration of the backends that have a place, sorted. Only the first one is in `by_health`.
+    by_place: BTreeMap<Place, Vec<Health>>,
     /// Sorted. Nearly every service has only one spelling.
     by_spelling: Vec<(String, usize)>,
 }
@@ -38,7 +41,11 @@ impl Counts {
             // Most instances keep their position and their health.
             let same = old.next_if(|old| old.service().0 == new.service().0);
             match same {
-                Some(same) if same.health == new.health => {}
+                Some(same) if same.health == new.health && same.place() == new.place() => {}
+                Some(same) if same.place().is_some() || new.place().is_some() => {
+                    self.add(new);
+                    self.remove(same);
+                }
                 Some(same) => {
                     let count = self.entry(new);
                     count.by_health[same.health as usize] -= 1;
@@ -57,7 +64,10 @@ impl Counts {
 
     fn add(&mut self, one: Instance<'_>) {
         let count = self.entry(one);
-        count.by_health[one.health as usize] += 1;
+        match one.place() {
+            Some(place) => count.change_declarations(place, |all| all.push(one.health)),
+            None => count.by_health[one.health as usize] += 1,
+        }
         count.has_had_result |= one.health != Health::Starting;
         match count.find_spelling(one) {
             Ok(at) => count.by_spelling[at].1 += 1,
@@ -68,7 +78,12 @@ impl Counts {
     fn remove(&mut self, one: Instance<'_>) {
         let count = self.entry(one);
         let at = count.find_spelling(one).expect("every instance is counted");
-        count.by_health[one.health as usize] -= 1;
+        match one.place() {
+            Some(place) => count.change_declarations(place, |all| {
+                all.remove(all.binary_search(&one.health).expect("every declaration is counted"));
+            }),
+            None => count.by_health[one.health as usize] -= 1,
+        }
         count.by_spelling[at].1 -= 1;
         count.by_spelling.retain(|(_, uses)| *uses > 0);
         if count.total() == 0 {
@@ -100,6 +115,20 @@ impl ServiceCount {
         self.by_spelling.len() > 1
     }
 
+    fn change_declarations(&mut self, place: Place, change: impl FnOnce(&mut Vec<Health>)) {
+        let mut all = self.by_place.remove(&place).unwrap_or_default();
+        if let Some(best) = all.first() {
+            self.by_health[*best as usize] -= 1;
+        }
+
+        change(&mut all);
+        all.sort_unstable();
+        if let Some(best) = all.first() {
+            self.by_health[*best as usize] += 1;
+            self.by_place.insert(place, all);
+        }
+    }
+
     fn find_spelling(&self, one: Instance<'_>) -> Result<usize, usize> {
         self.by_spelling.binary_search_by(|(spelling, _)| spelling.as_str().cmp(one.service().0))
     }
@@ -108,7 +137,9 @@ impl ServiceCount {
 /// Compares only the present, because counts that are built from scratch have no past.
 impl PartialEq for ServiceCount {
     fn eq(&self, other: &ServiceCount) -> bool {
-        self.by_health == other.by_health && self.by_spelling == other.by_spelling
+        self.by_health == other.by_health
+            && self.by_place == other.by_place
+            && self.by_spelling == other.by_spelling
     }
 }
 

@@ -98,7 +98,7 @@ pub(super) fn valid_service_as<'a>(listed: &'a catalog::Instance, id: &[u8]) -> 
 }
 
 /// The host name and the real port of an entry with port 0.
-fn target(tags: &Tags) -> Option<(Option<String>, u16)> {
+pub(super) fn target(tags: &Tags) -> Option<(Option<String>, u16)> {
     let (name, port) = instance_parts(tags)?;
     match (name, port.parse().ok()?) {
         ("", 0) => Some((None, 0)),
@@ -155,7 +155,7 @@ impl Endpoint {
         }
     }
 
-    /// Whether it has an IP address and a port. Only DNS, the Consul API and `all_instances` in templates show the others.
+    /// Whether it has an IP address and a port. Handlers, the library and the formats of files know no others.
     pub fn is_routable(&self) -> bool {
         self.service.port > 0 && self.host_name.is_none()
     }

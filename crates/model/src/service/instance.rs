@@ -84,6 +84,44 @@ impl<'a> Instance<'a> {
         self.entry.port > 0
     }
 
+    /// Whether traffic can be sent to it: it has a port, at an IP address or a DNS name.
+    pub fn is_backend(self) -> bool {
+        self.is_routable() || self.port() > 0 && !self.watches_job()
+    }
+
+    /// The name that it has in place of an address.
+    pub fn dns_name(self) -> Option<String> {
+        self.target()?.0
+    }
+
+    /// Its port, also at a DNS name; 0 if it has none.
+    pub fn port(self) -> u16 {
+        self.target().map_or(self.entry.port, |(_, port)| port)
+    }
+
+    /// Its DNS name or its IP address.
+    pub fn address_text(self) -> String {
+        self.dns_name().unwrap_or_else(|| self.addr().ip().to_string())
+    }
+
+    /// The same with its port, as clients write it.
+    pub fn socket_text(self) -> String {
+        match self.dns_name() {
+            Some(name) => format!("{name}:{}", self.port()),
+            None => self.addr().to_string(),
+        }
+    }
+
+    /// Whether it has the address of its host.
+    pub fn is_on_host(self) -> bool {
+        self.dns_name().is_none() && self.addr().ip() == self.host().addr.ip()
+    }
+
+    /// The DNS name and the port that the entry of an instance has among its tags, unless it is routable.
+    pub(super) fn target(self) -> Option<(Option<String>, u16)> {
+        if self.is_routable() { None } else { endpoint::target(&self.entry.definition.tags()) }
+    }
+
     /// Whether the tag of its host has it, which all releases read.
     pub fn is_in_tag(self) -> bool {
         let is_same =
@@ -102,7 +140,7 @@ impl<'a> Instance<'a> {
 
     /// Whether both have the service and the address by which handlers know an instance. Scripts compare the spelling.
     pub fn is_at(self, other: Instance<'_>) -> bool {
-        self.service == other.service && self.addr() == other.addr()
+        self.service == other.service && self.addr() == other.addr() && self.target() == other.target()
     }
 
     /// Its own state, whatever that of its host is.
@@ -125,7 +163,7 @@ impl<'a> Instance<'a> {
         let mut tags = self.host().tags.clone();
         tags.retain(|name, _| *name != SERVICES && !out_of_service::is_tag(name));
         tags.extend(self.endpoint().service.tags);
-        tags.insert("port".into(), self.entry.port.to_string().into());
+        tags.insert("port".into(), self.port().to_string().into());
         tags
     }
 

@@ -8,6 +8,7 @@ pub mod check_state;
 pub mod consul_check;
 pub mod counts;
 pub mod endpoint;
+pub mod external;
 mod health;
 mod instance;
 pub mod job;

@@ -72,12 +72,12 @@ impl Provider {
         Provider::of_entries(self.member.clone(), self.health, tagged, None)
     }
 
-    /// Its routable instances. A host that has left has none.
+    /// Its instances that are [backends](Instance::is_backend). A host that has left has none.
     pub fn instances(&self) -> impl Iterator<Item = Instance<'_>> {
-        self.all_instances().filter(|one| one.is_routable())
+        self.all_instances().filter(|one| one.is_backend())
     }
 
-    /// The same, with those that have no port, or a name as their address.
+    /// The same, with those that have no port.
     pub fn all_instances(&self) -> impl Iterator<Item = Instance<'_>> {
         self.entries().take_while(|_| self.health != Health::Gone)
     }
@@ -116,16 +116,21 @@ impl Provider {
         self.entries().filter(|one| one.is_routable())
     }
 
+    /// The same, with the backends that have a DNS name.
+    pub fn announced_backends(&self) -> impl Iterator<Item = Instance<'_>> {
+        self.entries().filter(|one| one.is_backend())
+    }
+
     /// Its [`instances`](Provider::instances), each with its position for [`at`](Provider::at).
     pub fn positions(&self) -> impl Iterator<Item = (usize, Instance<'_>)> {
         (0..self.len()).filter_map(|position| Some((position, self.at(position)?)))
     }
 
-    /// The routable instance at this position, for those who cannot keep a borrow.
+    /// The backend at this position, for those who cannot keep a borrow.
     pub fn at(&self, position: usize) -> Option<Instance<'_>> {
         let listed = || self.list.as_ref()?.instances().get(position - self.tagged.len());
         let one = Instance::new(self, self.tagged.get(position).or_else(listed)?)?;
-        (one.is_routable() && self.health != Health::Gone).then_some(one)
+        (one.is_backend() && self.health != Health::Gone).then_some(one)
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = Instance<'_>> {

@@ -25,17 +25,15 @@ pub fn shown<'a>(all: impl IntoIterator<Item = Instance<'a>>) -> String {
     all.collect::<Vec<_>>().join(", ")
 }
 
-/// An endpoint from `+web:ID:PORT` or `+web:ID:PORT:ADDRESS`.
+/// An endpoint from `+web:ID:PORT` or `+web:ID:PORT:ADDRESS`. The address may be a name.
 pub fn endpoint(text: &str) -> Endpoint {
     let parts: Vec<&str> = text[1..].splitn(4, ':').collect();
     let (name, state) = (parts[0].to_owned(), State::of_sign(text.as_bytes()[0]));
     let service =
         Service { name, port: parts[2].parse().expect("the test wrote it"), tags: Tags::new(), state };
-    Endpoint {
-        id: parts[1].to_owned(),
-        address: parts.get(3).map(|ip| ip.parse().expect("the test wrote it")),
-        ..service.into()
-    }
+    let address = parts.get(3).and_then(|ip| ip.parse().ok());
+    let host_name = parts.get(3).filter(|_| address.is_none()).map(|name| (*name).to_owned());
+    Endpoint { id: parts[1].to_owned(), address, host_name, ..service.into() }
 }
 
 /// The lists of hosts, each with its endpoints separated by spaces.

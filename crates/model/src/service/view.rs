@@ -87,7 +87,7 @@ impl Services {
         self.revision
     }
 
-    /// The number of routable instances of each service.
+    /// The number of backends of each service.
     pub fn counts(&self) -> &Counts {
         debug_assert!(
             self.providers.len() > VERIFIED_MEMBERS || {
@@ -125,7 +125,7 @@ impl Services {
         counts
     }
 
-    /// The routable instances of one service, sorted by host.
+    /// The [backends](Instance::is_backend) of one service, sorted by host.
     pub fn named<'a>(&'a self, service: &[u8]) -> impl Iterator<Item = Instance<'a>> {
         self.providers_of(service)
             .flat_map(|host| host.instances())
@@ -142,7 +142,7 @@ impl Services {
         self.providers.values()
     }
 
-    /// The routable instances of one host.
+    /// The backends of one host.
     pub fn on<'a>(&'a self, name: &[u8]) -> impl Iterator<Item = Instance<'a>> + use<'a> {
         self.provider(name).into_iter().flat_map(|provider| provider.instances())
     }
@@ -152,7 +152,7 @@ impl Services {
         self.provider(name).into_iter().flat_map(|provider| provider.all_instances())
     }
 
-    /// All routable instances, sorted by host.
+    /// All backends, sorted by host.
     pub fn all(&self) -> impl Iterator<Item = Instance<'_>> {
         self.providers().flat_map(|provider| provider.instances())
     }

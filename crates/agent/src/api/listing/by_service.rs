@@ -26,7 +26,7 @@ impl ByService {
         ByService { hosts, visited: 0, groups: BTreeMap::new(), rows: Vec::new() }
     }
 
-    /// Sorts the next routable instances that `includes` accepts. Returns whether all are sorted.
+    /// Sorts the next backends that `includes` accepts. Returns whether all are sorted.
     pub(crate) fn prepare(&mut self, step: &mut Step, includes: impl Fn(Instance<'_>) -> bool) -> bool {
         let ByService { hosts, visited, groups, rows } = self;
         let is_complete = step.prepare(visited, hosts.len(), |host, step| {

@@ -202,7 +202,8 @@ impl Section {
         let Section { source, counted, elements } = self;
         if let Source::Resolved(sorted, services) = source
             && !sorted.prepare(step, |one| {
-                services.is_empty() || services.contains(&ServiceName(one.service().0.into()))
+                one.is_routable()
+                    && (services.is_empty() || services.contains(&ServiceName(one.service().0.into())))
             })
         {
             return false;

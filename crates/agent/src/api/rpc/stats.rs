@@ -86,6 +86,7 @@ pub(crate) fn of_agent(with_commands: bool, view: View<'_>, cx: &Cx<'_>) -> Stat
         stats.insert("catalog".into(), catalog(view, cx));
     }
     let lists = [
+        ("addresses", view.features.files.report().addresses()),
         ("checks", details::checks(view)),
         ("containers", containers(view)),
         ("drain_reasons", drain_reasons(view)),

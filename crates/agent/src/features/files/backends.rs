@@ -80,7 +80,7 @@ fn listed<'a>(
         found.extend(hosts.iter().flat_map(|host| of_member(host, &mentions)));
     } else {
         let hosts: BTreeSet<&Text> = hosts.iter().map(|host| &host.member.name).collect();
-        for one in hosts.into_iter().flat_map(|host| services.on(host)) {
+        for one in hosts.into_iter().flat_map(|host| services.on(host)).filter(|one| one.is_routable()) {
             let (host, addr) = (&one.host().name, one.addr());
             let is_read = rule.choice.is_for(one.service().0) || names.contains(one.service().0);
             if is_read && (mentions.has_joined(host, addr) || mentions.has_apart(addr)) {

@@ -12,6 +12,7 @@ pub(super) use self::pending::Rendering;
 use self::disk::Disk;
 use self::pending::Pending;
 use super::Lost;
+use super::addresses::Needs;
 use super::backends::Listing;
 use super::basis::Basis;
 use super::causes::Causes;
@@ -68,6 +69,7 @@ pub(super) struct GeneratedFile {
     pub(super) mirror: Option<Box<Mirror>>,
     /// The mirrored files that its template lists.
     pub(super) listed: Listed,
+    pub(super) addresses: Needs,
     /// Warnings about the contents that were rendered last.
     warnings: Arc<BTreeSet<String>>,
     /// Number of members in the contents that were made last, and their distances there.
@@ -141,6 +143,7 @@ impl GeneratedFile {
             fault: None,
             lack: None,
             lookups,
+            addresses: Needs::default(),
             warnings: Arc::default(),
             members: 0,
             distances: Distances::default(),
@@ -456,7 +459,7 @@ impl GeneratedFile {
     fn selects(&self, member: &Member, services: &Services) -> bool {
         let has_services = services.provider(&member.name).is_some();
         let may_ask = self.template.as_ref().is_none_or(Template::may_list_services);
-        has_services && may_ask || !self.rule.choice.records(&of_member(member), services).is_empty()
+        has_services && may_ask || !self.rule.choice.template_records(&of_member(member), services).is_empty()
     }
 
     pub(super) fn named_services(&self) -> &BTreeSet<String> {

@@ -11,6 +11,7 @@ mod snapshot;
 pub(super) use self::products::{Draft, Made};
 pub(super) use self::snapshot::Snapshot;
 
+use super::addresses::Needs;
 use super::basis::keep_presumed;
 use super::dependencies::Dependencies;
 use super::loaded::mentions;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use villein_config::entry::file::FileRule;
 use villein_core::member::Status;
 use villein_model::host::{Distances, Host};
+use villein_model::render::external::unresolved;
 use villein_model::render::extras::Extras;
 use villein_model::render::mirrored::Mirrored;
 use villein_model::render::revision::Revision;
@@ -63,6 +65,7 @@ pub(super) struct Carried {
     /// The services that the template has read.
     pub(super) names: Names,
     pub(super) distances: Distances,
+    pub(super) addresses: Needs,
     /// Set if the file has values of the store.
     pub(super) lookups: Option<Lookups>,
 }
@@ -109,11 +112,13 @@ impl Job {
             Err(why) => (Err(why), None),
         };
         let dependencies = self.dependencies(&given.extras, contents.as_ref().ok());
+        carried.addresses.on_rendered(&given.extras, &given.chosen);
 
         let table = carried.lookups.as_mut().zip(given.extras.values.as_deref());
         let has_values = table.map(|(lookups, table)| lookups.on_rendered(table, contents.is_ok()));
         let product = match has_values {
             Some(Err(_)) => Err("values are missing".to_owned()),
+            _ if carried.addresses.is_waiting => Err("addresses are missing".to_owned()),
             _ => contents.map(|contents| self.product(contents, &given, &carried)),
         };
         Outcome { carried, dependencies, kept, has_values, product }
@@ -165,6 +170,7 @@ impl Job {
             &view.services,
         );
         extras.values = carried.lookups.as_ref().map(Lookups::table);
+        extras.addresses = carried.addresses.table.clone();
         extras.hides_values = carried.lookups.is_some();
         extras.mirrored = self.mirrored.clone();
         extras.revision = self.rule.loaded.is_some().then_some(Revision::PLACEHOLDER);
@@ -243,7 +249,11 @@ impl Job {
             }
             Purpose::Draft => {
                 let services = self.shown_services(&contents.bytes, given);
-                Product::Draft(Draft::new(self.with_lost_targets(contents), services))
+                let mut draft = Draft::new(self.with_lost_targets(contents), services);
+                for (name, why) in &carried.addresses.unresolved {
+                    draft.warnings.push(format!("omits an instance: {}", unresolved(name, why)));
+                }
+                Product::Draft(draft)
             }
         }
     }

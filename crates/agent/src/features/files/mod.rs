@@ -7,6 +7,7 @@
 //!
 //! Invariant: the last change of a file's [`dependencies`], and each failure, is followed by another round.
 
+mod addresses;
 mod backends;
 mod basis;
 mod causes;
@@ -36,6 +37,7 @@ pub mod verdicts;
 mod verified;
 pub mod wanted_services;
 
+pub(crate) use self::addresses::is_address_lookup;
 pub(crate) use self::backends::Backend;
 pub(crate) use self::basis::Proposal;
 pub(crate) use self::group::Arrival;
@@ -73,7 +75,7 @@ use villein_core::time::{Duration, Instant};
 use villein_model::contact::StaleReason;
 use villein_model::io::mounts::FoundMounts;
 use villein_model::io::processes::Observation;
-use villein_model::io::{ChildId, ChildStatus, FileContents, FileId};
+use villein_model::io::{ChildId, ChildStatus, FileContents, FileId, ResolveId};
 use villein_model::service::Provider;
 use villein_model::service::changes::Change;
 
@@ -89,6 +91,7 @@ pub(crate) struct Files {
     disk_checks: DiskChecks,
     values: values::Cache,
     listings: Exchange,
+    addresses: addresses::Cache,
     wanted_services: WantedServices,
     /// Grows whenever the backends of a file may have changed.
     backends_version: u64,
@@ -152,6 +155,9 @@ pub(crate) enum Input<'a> {
     /// The keys that a quorum has found for the mirror of this directory.
     Confirmed(&'a Path, kv::Outcome),
     File(FileId, Result<Option<FileContents>, &'a str>),
+    Resolved(ResolveId, Result<&'a [SocketAddr], &'a str>),
+    /// A preview needs the addresses of these DNS names.
+    ResolveForPreview(BTreeSet<String>),
     Rendered(RenderId, RenderOutput),
     /// The containers that have generated files as mounts of their own.
     Mounts(FoundMounts),
@@ -224,6 +230,8 @@ impl Files {
                 self.listings.on_confirmed(directory, &outcome, &mut self.groups, cx.clock.now);
             }
             Input::File(id, result) => self.on_file(id, result, cx),
+            Input::Resolved(id, result) => self.addresses.on_resolved(id, result, cx),
+            Input::ResolveForPreview(names) => self.addresses.on_preview(names, cx.clock.now),
             Input::Rendered(id, output) => self.advance(Arrival::Rendered(id, output), cx),
             Input::Mounts(found) => self.mounts.on_found(found, &self.groups, cx),
             Input::Child(id, status, output) => {
@@ -304,6 +312,7 @@ impl Files {
         }
         self.listings.on_tick(&mut self.groups, &self.values, cx);
         self.values.save(cx);
+        self.addresses.on_tick(&mut self.groups, cx);
         self.wanted_services.on_tick(cx);
         if self.may_begin() {
             self.choose_basis(cx);
@@ -433,6 +442,7 @@ impl Files {
             self.groups.deadline(may_begin),
             self.values.deadline(),
             self.listings.deadline(),
+            self.addresses.deadline(),
             self.mounts.deadline(),
             self.disk_checks.deadline(self.may_check()),
             self.wanted_services.deadline(),
@@ -444,6 +454,7 @@ impl Files {
     fn on_file(&mut self, id: FileId, result: Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
         self.manifest.on_file(id, &result, cx);
         self.values.on_file(id, &result, cx);
+        self.addresses.on_file(id, &result, cx);
         self.wanted_services.on_file(id, &result, self.groups.files(), cx);
         let result = result.map(|held| held.map(|held| held.0)).map_err(str::to_owned);
         self.advance(Arrival::File(id, result), cx);

@@ -1,6 +1,7 @@
 //! The state of the generated files, as other layers read it.
 
 use super::Files;
+use super::addresses::joined;
 use super::backends::Backend;
 use super::file::GeneratedFile;
 use super::group::Group;
@@ -42,6 +43,8 @@ pub(crate) struct FileReport {
     pub(crate) warnings: Vec<String>,
     /// Services without a healthy instance for which `keep_last` has put instances into it, with their number.
     pub(crate) kept: Vec<(String, usize)>,
+    /// The DNS names whose instances it lacks because they do not resolve, each with the reason.
+    pub(crate) unresolved: BTreeMap<String, String>,
     /// What it lacked when it last had fewer members than `at_least`.
     pub(crate) lacking: Vec<Dependency>,
     /// Whether it treats keys as missing that could not be read.
@@ -210,6 +213,12 @@ impl<'a> Report<'a> {
         withdrawn.map(|(file, why)| {
             (file.rule.shown_path(), why.as_deref().unwrap_or("it has not been restored yet"))
         })
+    }
+
+    /// The addresses that files have for each DNS name, with spaces between them.
+    pub(crate) fn addresses(self) -> BTreeMap<String, String> {
+        let all = self.0.addresses.table().iter();
+        all.filter_map(|(name, ips)| Some((name.clone(), joined(ips.as_ref().ok()?)))).collect()
     }
 
     pub(crate) fn has_files(self) -> bool {

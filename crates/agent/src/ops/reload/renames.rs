@@ -4,7 +4,6 @@
 
 use crate::features::files::FileEffect;
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use villein_core::text::Text;
 use villein_model::service::Services;
 
@@ -31,7 +30,7 @@ pub(super) fn reads_other_name(
 }
 
 /// The host and the address of each instance of a service that gets traffic.
-fn backends(service: &str, services: &Services) -> BTreeSet<(Text, SocketAddr)> {
+fn backends(service: &str, services: &Services) -> BTreeSet<(Text, String)> {
     let healthy = services.named(service.as_bytes()).filter(|one| one.health.gets_traffic());
-    healthy.map(|one| (one.host().name.clone(), one.addr())).collect()
+    healthy.map(|one| (one.host().name.clone(), one.socket_text())).collect()
 }

@@ -62,7 +62,7 @@ fn evaluate_losses(
     dropped.retain(|name| !kept.contains(name));
 
     for ServiceName(name) in dropped {
-        // A service without a routable instance, such as a job, is never reported as vanished.
+        // A service without a backend, such as a job, is never reported as vanished.
         if cx.services.named(name.as_bytes()).next().is_none() {
             continue;
         }

@@ -118,11 +118,7 @@ fn services(member: &Member, report: Option<&HostReport>, cx: &Cx<'_>) -> Vec<St
         let mut checks = report.iter().flat_map(|report| report.details.section(Section::Services));
         let check = checks.find(|check| check.name == label).map(|check| format!("its check {}", check.text));
         let state = one.health.word();
-        let place = if one.addr().ip() == member.addr.ip() {
-            format!("port {}", one.addr().port())
-        } else {
-            one.addr().to_string()
-        };
+        let place = if one.is_on_host() { format!("port {}", one.port()) } else { one.socket_text() };
         item(label, InstanceLine { state: &format!("{place}, {state}"), check: check.as_deref() }.encode())
     };
     let mut all: Vec<_> = cx.services.on(&member.name).collect();

@@ -270,7 +270,7 @@ fn drained_services(
         host.instances_where(|entry| service::State::of_sign(entry.state) == service::State::Drained)
     });
     let mut names: BTreeSet<String> = drained
-        .filter(|one| one.is_routable())
+        .filter(|one| one.is_backend())
         .map(|one| {
             reported.keys().find(|name| one.service().is(name)).cloned().unwrap_or_else(|| one.label())
         })

@@ -17,6 +17,7 @@ use villein_model::contact::StaleReason;
 use villein_model::kv::describe;
 use villein_model::problem::{Age, Code, Dependency, Problem, Severity, listed};
 use villein_model::remedy::{self, argument};
+use villein_model::render::external::unresolved;
 use villein_model::text::escape;
 
 /// Time for which it may be gone before that is a problem. It covers a restart and an upgrade.
@@ -61,6 +62,7 @@ pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Prob
                 );
                 Some(problem.because(&describe(*error)).aged(Age::lasting(*since, now)))
             })
+            .or_else(|| of_unresolved(&path, file))
             .or_else(|| of_check(program, now))
             .or_else(|| of_edit(program, now))
             .or_else(|| of_kept(file))
@@ -68,6 +70,17 @@ pub(super) fn problems(view: View<'_>, cx: &Cx<'_>) -> impl Iterator<Item = Prob
             .or_else(|| of_empty_prefix(file, program.rule));
         Some(problem?.of(path))
     })
+}
+
+fn of_unresolved(path: &str, file: &FileReport) -> Option<Problem> {
+    let (name, why) = file.unresolved.first_key_value()?;
+    let others = match file.unresolved.len() - 1 {
+        0 => String::new(),
+        count => format!(", nor do {count} more"),
+    };
+    let what = format!("{path} omits an instance");
+    let problem = Problem::new(Code::FileContents, &what, remedy::unresolved_name(name));
+    Some(problem.because(&format!("{}{others}", unresolved(name, why))))
 }
 
 /// Those of the files' contents.

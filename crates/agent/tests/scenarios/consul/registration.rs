@@ -195,7 +195,8 @@ fn unroutable_instances_reach_only_those_who_ask_for_them() {
         json!({"Passing": 9, "Warning": 2})
     );
     cluster.browse(LB, 9, NEAR, b"GET /v1/services/app HTTP/1.0\r\n\r\n");
-    assert_eq!(cluster.page(LB, 9).matches("\"id\"").count(), 1);
+    let page = cluster.page(LB, 9);
+    assert_eq!(["a", "b", "c"].map(|id| page.contains(&format!("\"id\":\"{id}\""))), [false, true, true]);
 }
 
 #[test]

@@ -13,6 +13,7 @@ use villein_client::warn;
 use villein_model::jobs::job_json;
 use villein_model::problem::listed;
 use villein_model::render::instances::{self, Reasons};
+use villein_model::service::external::{Place, merge};
 use villein_model::service::{Health, Instance, is_name};
 use villein_model::status_items::{InstanceLine, OutOfServiceLine, title};
 use villein_model::text::escape;
@@ -48,6 +49,8 @@ pub(in crate::commands) struct Explanation {
 struct Row {
     /// `web1`, or `web1 (shop-1)`.
     place: Text,
+    /// Set if other hosts can declare the same backend.
+    backend: Option<Place>,
     health: Health,
     why: String,
     json: Value,
@@ -146,10 +149,12 @@ impl Explanation {
             );
         }
 
-        let healthy = self.instances.iter().filter(|one| one.health.gets_traffic()).count();
+        let mut all: Vec<&Row> = self.instances.iter().collect();
+        merge(&mut all, |one| one.backend.as_ref(), |one| one.health);
+        let healthy = all.iter().filter(|one| one.health.gets_traffic()).count();
         let (kind, passing) =
             if self.is_job { ("scheduled job", "checks pass") } else { ("service", "healthy") };
-        format!("{} is a {kind}; {healthy}/{} {passing}.", self.name, self.instances.len())
+        format!("{} is a {kind}; {healthy}/{} {passing}.", self.name, all.len())
     }
 
     /// The instances for `status`. Those without traffic come first, where a shortened list keeps them.
@@ -272,7 +277,7 @@ fn rows(
 
         let mut json = instances::json(one, reasons);
         json["why"] = why.as_str().into();
-        rows.push(Row { place, health: one.health, why, json });
+        rows.push(Row { place, backend: one.place(), health: one.health, why, json });
     }
     rows
 }
@@ -303,6 +308,7 @@ mod tests {
     fn explanation_of_a_large_service_fits_a_screen() {
         let row = |at: usize| Row {
             place: format!("web{at}").into(),
+            backend: None,
             health: if at < 900 { Health::Unhealthy } else { Health::Failed },
             why: format!("error\n\x1b[2J{}", at.min(900)),
             json: Value::Null,

@@ -3,7 +3,7 @@
 //! Invariant: each field equals the one in the whole dictionary.
 
 use crate::host::Host;
-use crate::render::record::{identity, is_identity};
+use crate::render::record::{external, identity, is_identity};
 use crate::service::{Health, SERVICES};
 use std::net::IpAddr;
 use villein_core::text::Text;
@@ -20,10 +20,12 @@ pub(super) fn seen(host: &Host) -> Value {
 pub(super) fn member(host: &Host, tags: Value) -> Value {
     let host_name = String::from_utf8_lossy(&host.member.name);
     let identity = identity(&host.member.tags);
+    let external = external(&host.member.tags);
 
     // Load balancers need a name for each server. No ID has a colon.
-    let name = match identity {
-        Some((service, id)) if id != service => Value::from([&*host_name, id].join(":")),
+    let name = match (&external, identity) {
+        (Some(external), _) => Value::from(external.name),
+        (None, Some((service, id))) if id != service => Value::from([&*host_name, id].join(":")),
         _ => Value::from(&*host_name),
     };
     lazy(Member {
@@ -34,6 +36,7 @@ pub(super) fn member(host: &Host, tags: Value) -> Value {
         status: host.member.status.clone(),
         rtt_ms: host.rtt_ms,
         instance: identity.map(|(_, id)| Identity { host: host.member.name.clone(), id: id.into() }),
+        dns_name: external.and_then(|external| external.dns_name).map(Value::from),
     })
 }
 
@@ -51,6 +54,7 @@ struct Member {
     status: Text,
     rtt_ms: Option<f64>,
     instance: Option<Identity>,
+    dns_name: Option<Value>,
 }
 
 #[derive(Debug)]
@@ -81,6 +85,7 @@ impl Record for Member {
             ("rtt_ms", _) => Field::Found(self.rtt_ms.into()),
             ("host", Some(instance)) => text_field(&instance.host),
             ("id", Some(instance)) => Field::Found(instance.id.clone()),
+            ("dns_name", _) => self.dns_name.clone().map_or(Field::Missing, Field::Found),
             _ => Field::Missing,
         }
     }
@@ -88,10 +93,14 @@ impl Record for Member {
     fn whole(&self) -> Value {
         let Member { name, port, tags, rtt_ms, .. } = self;
         let (addr, status) = (self.ip.map(|ip| ip.to_string()), self.status.to_string());
-        if let Some(Identity { host, id }) = &self.instance {
-            context! { name, addr, port, tags, status, rtt_ms, host => host.to_string(), id }
-        } else {
-            context! { name, addr, port, tags, status, rtt_ms }
+        match (&self.instance, &self.dns_name) {
+            (Some(Identity { host, id }), Some(dns_name)) => {
+                context! { name, addr, port, tags, status, rtt_ms, host => host.to_string(), id, dns_name }
+            }
+            (Some(Identity { host, id }), None) => {
+                context! { name, addr, port, tags, status, rtt_ms, host => host.to_string(), id }
+            }
+            (None, _) => context! { name, addr, port, tags, status, rtt_ms },
         }
     }
 }
@@ -115,6 +124,7 @@ impl Record for WithHealth {
     fn field(&self, key: &str) -> Field {
         match key {
             "name" | "tags" | "status" | "host" | "id" => Field::Found(self.inherited(key)),
+            "dns_name" => self.dns_name().map_or(Field::Missing, Field::Found),
             "addr" => Field::Found(self.addr.clone()),
             "port" => Field::Found(self.port.into()),
             "healthy" => Field::Found(self.health.gets_traffic().into()),
@@ -127,11 +137,20 @@ impl Record for WithHealth {
         let [name, tags, status, host, id] =
             ["name", "tags", "status", "host", "id"].map(|key| self.inherited(key));
         let (healthy, health) = (self.health.gets_traffic(), self.health.word());
-        context! { name, addr => self.addr, port => self.port, tags, status, host, id, healthy, health }
+        let (addr, port) = (&self.addr, self.port);
+        if let Some(dns_name) = self.dns_name() {
+            context! { name, addr, port, tags, status, host, id, healthy, health, dns_name }
+        } else {
+            context! { name, addr, port, tags, status, host, id, healthy, health }
+        }
     }
 }
 
 impl WithHealth {
+    fn dns_name(&self) -> Option<Value> {
+        Some(self.inherited("dns_name")).filter(|name| !name.is_undefined())
+    }
+
     fn inherited(&self, key: &str) -> Value {
         self.instance.get_attr(key).unwrap_or_default()
     }
@@ -144,7 +163,7 @@ fn text_field(text: &Text) -> Field {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::render::record::set_identity;
+    use crate::render::record::{set_external, set_identity};
     use crate::render::tests::host;
 
     /// Compares each field with the one that an iteration over the whole dictionary yields.
@@ -173,6 +192,10 @@ mod tests {
             assert_consistent(&instance, 8);
             assert_consistent(&instance.get_attr("tags").expect("it has tags"), 2);
             assert_consistent(&with_health(instance, ip, 0, Health::Drained), 9);
+
+            set_external(&mut host.member.tags, Some("db.example"), "lb:db");
+            assert_consistent(&seen(&host), 9);
+            assert_consistent(&with_health(seen(&host), "db.example", 80, Health::Healthy), 10);
         }
     }
 }

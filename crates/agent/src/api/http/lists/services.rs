@@ -169,7 +169,7 @@ fn time_of(moment: Moment, clock: Clock) -> String {
 /// What identifies an instance, and its state. Tags are most of a full list, in bytes and in time.
 fn brief(one: Instance<'_>) -> Value {
     json!({
-        "service": one.service().0, "host": text(&one.host().name), "address": one.addr().ip(),
-        "port": one.addr().port(), "state": one.health.value(), "id": one.id(), "health": one.health.word(),
+        "service": one.service().0, "host": text(&one.host().name), "address": one.address_text(),
+        "port": one.port(), "state": one.health.value(), "id": one.id(), "health": one.health.word(),
     })
 }

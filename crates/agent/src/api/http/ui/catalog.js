@@ -94,7 +94,10 @@ function summarize(name, instances, blamed, failingHosts) {
     instance.look = instance.isFailing ? unhealthy : INSTANCE_LOOKS[instance.state] ?? INSTANCE_LOOKS.out;
   }
   const failing = notServing.filter(({ isFailing }) => isFailing);
-  const lost = notServing.filter(({ state, host }) => state === "failed" || (state === "out" && failingHosts.has(host))).length;
+  // A backend that several hosts declare is not lost while one of them has it in service.
+  const served = new Set(notServing.length ? instances.filter(({ state }) => state === "well").map(addressOf) : []);
+  const lost = notServing.filter(({ state, host }) => state === "failed" || (state === "out" && failingHosts.has(host)))
+    .filter((instance) => !served.has(addressOf(instance))).length;
   // One dead host is one problem. It must not make all its services look like those with a problem of their own.
   const health = !healthy ? "down" : blamed.size || lost >= healthy ? "degraded" : lost ? "reduced" : "healthy";
   const changed = instances.reduce((last, instance) => (instance.changed > last ? instance.changed : last), "");

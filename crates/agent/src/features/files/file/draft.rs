@@ -23,6 +23,8 @@ use villein_model::render::revision::Revision;
 pub(in crate::features::files) enum NoDraft {
     /// Its lookups have scopes without an answer.
     NeedsValues,
+    /// Its table lacks the addresses of a DNS name.
+    NeedsAddresses,
     Held(HoldReason),
     Failed(String),
 }
@@ -34,6 +36,7 @@ impl GeneratedFile {
         copy.basis = basis;
         copy.distances = self.distances.clone();
         copy.listed.given.clone_from(&self.listed.given);
+        copy.addresses.table = self.addresses.table.clone();
         copy.template.clone_from(&self.template);
         if let Some(template) = self.template.as_ref().filter(|template| template.reads_values()) {
             copy.lookups = Some(Lookups::new(template));
@@ -100,6 +103,7 @@ impl GeneratedFile {
 
     fn no_draft(&self, why: String) -> NoDraft {
         match self.lack {
+            Some(Lack::Brief) if self.addresses.is_waiting => NoDraft::NeedsAddresses,
             Some(Lack::Brief) => NoDraft::NeedsValues,
             Some(Lack::Lasting(reason)) => NoDraft::Held(reason),
             None => NoDraft::Failed(why),

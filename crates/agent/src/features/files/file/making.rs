@@ -93,6 +93,7 @@ impl GeneratedFile {
             self.report_kept(kept, cx);
         }
         self.carry(outcome.carried, outcome.has_values);
+        self.report.unresolved.clone_from(&self.addresses.unresolved);
 
         let result = outcome.product.and_then(|product| match product {
             Product::Made(made) => self.accept(*made, &pending.job, now, cx),
@@ -120,6 +121,7 @@ impl GeneratedFile {
         let carried = Carried {
             names: self.names.clone(),
             distances: self.distances.clone(),
+            addresses: self.addresses.clone(),
             lookups: self.lookups.clone(),
         };
         let keeps_a_part = matches!(form, Form::Hosts { .. } | Form::Prometheus { .. });
@@ -136,6 +138,10 @@ impl GeneratedFile {
         if let Some(verdict) = has_values {
             self.lack = verdict.err();
             self.report.lacks_values = verdict == Ok(false);
+        }
+        self.addresses = carried.addresses;
+        if self.addresses.is_waiting {
+            self.lack.get_or_insert(Lack::Brief);
         }
         if let Some((own, rendered)) = self.lookups.as_mut().zip(carried.lookups) {
             own.adopt(rendered);

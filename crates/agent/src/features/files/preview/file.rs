@@ -30,6 +30,7 @@ use villein_core::store::kv::{Error, Found, Outcome, Scope};
 use villein_core::time::Instant;
 use villein_model::encryption::EncryptedPrefixes;
 use villein_model::io::{FileId, FileOp};
+use villein_model::render::external::Addresses;
 
 /// Times that it fetches further keys for one template.
 const PREVIEW_VALUE_ROUNDS: u32 = 32;
@@ -74,6 +75,7 @@ enum Awaited {
     Permissions(FileId),
     Template(FileId),
     Values(Vec<Scope>),
+    Addresses,
     /// The proposed file is rendered; or the running one, once there is a draft to compare it with.
     Render {
         id: RenderId,
@@ -197,6 +199,16 @@ impl FilePreview {
         }
     }
 
+    /// Goes on if it waits for addresses, and the agent has them all.
+    pub(super) fn on_addresses(&mut self, table: &Arc<Addresses>, cx: &mut Cx<'_>) {
+        let names = &self.proposed.addresses.names;
+        if matches!(self.awaited, Awaited::Addresses) && names.iter().all(|name| table.contains_key(name)) {
+            self.proposed.addresses.table = table.clone();
+            let next = self.render(cx);
+            self.wait_for(next, cx);
+        }
+    }
+
     /// Has the next tick end its `check`.
     pub(super) fn cancel(&mut self, now: Instant) {
         if let Awaited::Check(command) = &mut self.awaited {
@@ -209,6 +221,7 @@ impl FilePreview {
         let what = match self.awaited {
             Awaited::Check(_) => "the check command of",
             Awaited::Values(_) => "the keys of",
+            Awaited::Addresses => "the DNS names of",
             Awaited::Render { .. } => "the render of",
             _ => "the disk with",
         };
@@ -375,6 +388,10 @@ impl FilePreview {
             Ok(draft) if self.running.is_some() => self.draft(0, Some(draft), cx),
             Ok(draft) => self.evaluate(draft, None, cx),
             Err(NoDraft::NeedsValues) => self.ask_for_values(cx),
+            Err(NoDraft::NeedsAddresses) => {
+                cx.emit(Effect::ResolveForPreview(self.proposed.addresses.names.clone()));
+                Awaited::Addresses
+            }
             Err(NoDraft::Held(reason)) => self.conclude(Fate::Held(reason), cx),
             Err(NoDraft::Failed(why)) => self.conclude(Fate::Failed(why), cx),
         }

@@ -147,6 +147,7 @@ impl Previews {
     /// Returns whether it has ended.
     pub(crate) fn advance(&mut self, files: Report<'_>, cx: &mut Cx<'_>) -> bool {
         if let Stage::Previewing(_, file) = &mut self.stage {
+            file.on_addresses(files.0.addresses.table(), cx);
             file.on_arrival(Arrival::Tick, cx);
         }
 
