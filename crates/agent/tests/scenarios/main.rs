@@ -13,6 +13,7 @@ mod encrypted_prefixes;
 mod events_file;
 mod exec;
 mod expulsion;
+mod external;
 mod file_dependencies;
 mod files;
 mod floating_address;

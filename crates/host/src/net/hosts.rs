@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Returns every address of `host`, never an empty list. `Err` begins with `lookup HOST`. May take long.
 pub(crate) fn lookup(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
-    let mut found = listed(&String::from_utf8_lossy(&fs::read("/etc/hosts").unwrap_or_default()), host);
+    let mut found = in_hosts_file(host);
     if found.is_empty() && host.eq_ignore_ascii_case("localhost") {
         // An empty image has no such file.
         found.push(Ipv4Addr::LOCALHOST.into());
@@ -15,6 +15,11 @@ pub(crate) fn lookup(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
         found = srv_lookup::addresses(host, &Servers::of_system())?;
     }
     Ok(found.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
+}
+
+/// The addresses that `/etc/hosts` has for a name, with or without its final dot.
+pub(crate) fn in_hosts_file(host: &str) -> Vec<IpAddr> {
+    listed(&String::from_utf8_lossy(&fs::read("/etc/hosts").unwrap_or_default()), host)
 }
 
 /// Addresses of a name in the text of hosts(5).

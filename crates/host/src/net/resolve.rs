@@ -160,6 +160,13 @@ fn ask(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
     if crate::os::is_static() {
         return crate::net::hosts::lookup(host, port);
     }
+
+    // The C library does not find a name with a final dot in the hosts file.
+    let listed = if host.ends_with('.') { crate::net::hosts::in_hosts_file(host) } else { Vec::new() };
+    if !listed.is_empty() {
+        return Ok(listed.into_iter().map(|ip| SocketAddr::new(ip, port)).collect());
+    }
+
     let answer = (host, port).to_socket_addrs().map_err(|error| reason(&error));
     match answer.map(Vec::from_iter) {
         Ok(addrs) if addrs.is_empty() => Err(format!("lookup {host}: no such host")),

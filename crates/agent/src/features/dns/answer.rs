@@ -9,7 +9,8 @@ use super::index::{Entry, Found, Host, Index};
 use super::message::{Answer, IN, Name, Outcome, Question, Section, Transport, kind};
 use super::name;
 use super::rotation::Turn;
-use super::targets::Targets;
+use super::targets::{DNS_ANSWER_TARGETS, Targets};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use villein_core::text::Text;
 use villein_model::domain::{Domain, is_label};
@@ -110,6 +111,9 @@ impl Zone {
                         }
                         _ => add_entry(question.kind, &entry, index, turn, answer),
                     };
+                    if fits && question.kind == kind::SRV {
+                        self.add_external_targets(&entry, index, targets, answer);
+                    }
                     answer.is_cut = !fits;
                     true
                 }
@@ -151,6 +155,38 @@ impl Zone {
             return true;
         }
 
+        let found = self.target_addresses(asked, target, index, targets);
+        found.into_iter().all(|ip| add_ip(Section::Answer, Name::Whole(target), ip, answer))
+    }
+
+    /// Adds the addresses of the external names that the SRV records of this entry point to, as far as there is room.
+    fn add_external_targets(
+        &self,
+        entry: &Entry,
+        index: &mut Index,
+        targets: &mut Targets,
+        answer: &mut Answer<'_>,
+    ) {
+        let external = entry.hosts(entry.services, Turn::default()).filter(|host| host.ip.is_none());
+        let names: BTreeSet<Vec<u8>> =
+            external.map(|host| index.label(host, &mut Vec::new()).to_vec()).collect();
+        for name in names.iter().take(DNS_ANSWER_TARGETS) {
+            for ip in self.target_addresses(kind::ANY, name, index, targets) {
+                if !add_ip(Section::Additional, Name::Whole(name), ip, answer) {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// The addresses of an external name that a question for these records wants. The name is encoded with the root.
+    fn target_addresses(
+        &self,
+        asked: u16,
+        target: &[u8],
+        index: &mut Index,
+        targets: &mut Targets,
+    ) -> Vec<IpAddr> {
         let name = target.strip_suffix(&[0]).expect("it is encoded with the root");
         let mut found: Vec<IpAddr> = match self.subject(name) {
             Subject::Foreign => targets.addresses(name).to_vec(),
@@ -163,8 +199,9 @@ impl Zone {
             },
             Subject::Domain | Subject::Address(_) => Vec::new(),
         };
-        found.retain(|ip| ip.is_ipv4() == (asked == kind::A));
-        found.into_iter().take(DNS_RECORDS).all(|ip| add_ip(Section::Answer, Name::Whole(target), ip, answer))
+        found.retain(|ip| asked == kind::ANY || ip.is_ipv4() == (asked == kind::A));
+        found.truncate(DNS_RECORDS);
+        found
     }
 
     fn subject<'a>(&self, name: &'a [u8]) -> Subject<'a> {

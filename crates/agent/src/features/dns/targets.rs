@@ -1,13 +1,14 @@
-//! The addresses of the external names that instances announce, which follow their CNAME records in an answer.
+//! The addresses of the external names that instances announce, which follow their CNAME and SRV records in an answer.
 //!
-//! A forwarder such as dnsmasq does not follow a CNAME, and caches a bare one as proof that its target has no address. So
-//! the system's resolver is asked for the target when a query needs it, and that query waits for a moment.
+//! A forwarder such as dnsmasq does not follow a CNAME, and caches a bare one as proof that its target has no address. HAProxy
+//! may have no other resolver than this agent. So the system's resolver is asked for the target when a query needs it, and that query
+//! waits for a moment.
 //!
-//! Invariant: only the target of a CNAME that this agent has just answered with is looked up, so it is no recursor.
+//! Invariant: only the target of a record that this agent has just answered with is looked up, so it is no recursor.
 
 use super::name;
 use crate::io::Outbox;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{Lookup, ResolveId};
@@ -26,6 +27,9 @@ const DNS_TARGETS: usize = 1024;
 /// Lookups of external names at a time. Joins need the other half of the driver's threads.
 const DNS_TARGET_LOOKUPS: usize = 16;
 
+/// External names in one answer. Two rounds of lookups end before the results of the first are too old.
+pub(super) const DNS_ANSWER_TARGETS: usize = 2 * DNS_TARGET_LOOKUPS;
+
 /// The first ID of these lookups. Joins count theirs from 0.
 const FIRST_LOOKUP: u64 = 1 << 63;
 
@@ -33,8 +37,8 @@ const FIRST_LOOKUP: u64 = 1 << 63;
 pub(super) struct Targets {
     /// By their [names](name), without the root.
     by_name: BTreeMap<Vec<u8>, Target>,
-    /// The name that the last answer has needed.
-    needed: Option<Vec<u8>>,
+    /// The names that the last answer has needed.
+    needed: BTreeSet<Vec<u8>>,
     lookups: BTreeMap<ResolveId, OpenLookup>,
     lookup_count: u64,
 }
@@ -62,22 +66,30 @@ pub(crate) fn is_target_lookup(id: ResolveId) -> bool {
 impl Targets {
     /// The known addresses of a name, for an answer. [`Targets::must_wait`] then says whether that answer is good enough.
     pub(super) fn addresses(&mut self, name: &[u8]) -> &[IpAddr] {
-        self.needed = Some(name.to_vec());
+        self.needed.insert(name.to_vec());
         self.by_name.get(name).map_or(&[], |target| &target.addresses)
     }
 
-    /// Begins a lookup if the last answer had old addresses or none. Returns whether its query should wait for that.
+    /// Begins lookups where the last answer had old addresses or none. Returns whether its query should wait for them.
     #[inline]
     pub(super) fn must_wait(&mut self, now: Instant, out: &mut Outbox) -> bool {
-        let Some(name) = self.needed.take() else { return false };
-        let age = self.by_name.get(&name).map(|target| now.since(target.checked_at));
+        let mut must_wait = false;
+        while let Some(name) = self.needed.pop_first() {
+            must_wait |= self.renew(&name, now, out);
+        }
+        must_wait
+    }
+
+    /// The same for one name.
+    fn renew(&mut self, name: &[u8], now: Instant, out: &mut Outbox) -> bool {
+        let age = self.by_name.get(name).map(|target| now.since(target.checked_at));
         if age.is_some_and(|age| age < DNS_TARGET_FRESH) {
             return false;
         }
 
         let is_open = self.lookups.values().any(|lookup| lookup.name == name);
         if !is_open && self.lookups.len() < DNS_TARGET_LOOKUPS {
-            self.begin_lookup(name.clone(), now, out);
+            self.begin_lookup(name.to_vec(), now, out);
         }
 
         // A name that is in steady use is renewed in the background, so that only the first query after a pause waits.

@@ -15,6 +15,7 @@ use villein_core::catalog::Definition;
 use villein_core::member::{Status, Tags};
 use villein_core::text::Text;
 use villein_model::service::endpoint::Endpoint;
+use villein_model::service::external::Place;
 use villein_model::service::{Health, Instance, Provider, SERVICES};
 use villein_model::tags::is_reserved;
 
@@ -72,6 +73,8 @@ pub(super) struct Offer<'a> {
     pub(super) host: Option<Host>,
     /// The name of an external host, encoded with the root.
     pub(super) external: Option<Vec<u8>>,
+    /// Set if other hosts can declare the same backend.
+    pub(super) place: Option<Place>,
 }
 
 impl Source {
@@ -147,7 +150,7 @@ impl<'a> Offer<'a> {
         let definition = one.definition();
         let ip = one.addr().ip();
         if !one.health.gets_traffic() || !can_be_reached(ip) {
-            return Offer { definition, host: None, external: None };
+            return Offer { definition, host: None, external: None, place: None };
         }
 
         if !one.is_routable()
@@ -157,12 +160,12 @@ impl<'a> Offer<'a> {
             let port = Some(service.port).filter(|port| *port > 0);
             let host =
                 external.is_some().then_some(Host { slot, position, ip: None, port, is_at_member: false });
-            return Offer { definition, host, external };
+            return Offer { definition, host, external, place: one.place() };
         }
 
         let port = one.is_routable().then(|| one.addr().port());
         let host = Host { slot, position, ip: Some(ip), port, is_at_member: ip == one.host().addr.ip() };
-        Offer { definition, host: Some(host), external: None }
+        Offer { definition, host: Some(host), external: None, place: one.place() }
     }
 
     pub(super) fn claims(&self) -> impl Iterator<Item = Claim> {

@@ -75,6 +75,7 @@ impl Index {
             && self.by_ip.iter().map(|(ip, _)| ip).eq(other.by_ip.iter().map(|(ip, _)| ip))
             && self.elsewhere.keys().map(|(ip, ..)| ip).eq(other.elsewhere.keys().map(|(ip, ..)| ip))
             && self.externals.len() == other.externals.len()
+            && self.places.len() == other.places.len()
             && self.taken_labels == other.taken_labels
     }
 
@@ -124,6 +125,13 @@ impl Index {
 
     fn edit_offer(&mut self, edit: Edit, offer: &Offer<'_>) {
         offer.claims().for_each(|claim| self.edit(edit, &claim));
+
+        if let Some((host, place)) = offer.host.zip(offer.place.as_ref()) {
+            match edit {
+                Edit::Add => self.places.insert((host.slot, host.position), place.clone()),
+                Edit::Remove => self.places.remove(&(host.slot, host.position)),
+            };
+        }
 
         let Some(Host { slot, position, ip, port, is_at_member: false }) = offer.host else { return };
         if let Some(external) = &offer.external {

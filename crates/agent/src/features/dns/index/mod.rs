@@ -22,6 +22,7 @@ use std::sync::Arc;
 use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_model::service::SERVICES;
+use villein_model::service::external::{Place, merge};
 
 /// Label below which services have their names, as if it were a tag.
 const SERVICE: &[u8] = b"service";
@@ -75,6 +76,8 @@ pub(super) struct Index {
     elsewhere: BTreeMap<(IpAddr, u32, u32), u16>,
     /// The names of external hosts, by slot and position.
     externals: BTreeMap<(u32, u32), Vec<u8>>,
+    /// The backends that several hosts can declare, by slot and position.
+    places: BTreeMap<(u32, u32), Place>,
     /// The labels of members that look like those of addresses.
     taken_labels: BTreeSet<Vec<u8>>,
     /// An [`Entry`] of an earlier generation is out of date.
@@ -172,7 +175,15 @@ impl Index {
             return self.get(&target);
         }
 
-        let mut entry = Entry::new(&name.groups[0].hosts, &self.slots);
+        // Only declarations that get traffic are claims, so the nearest one stands for its backend.
+        let mut hosts = name.groups[0].hosts.clone();
+        merge(
+            &mut hosts,
+            |host| self.places.get(&(host.slot, host.position)),
+            |host| self.slots[host.slot as usize].distance,
+        );
+
+        let mut entry = Entry::new(&hosts, &self.slots);
         entry.owner = owner;
         entry.generation = self.generation;
         Found::Entry(name.entry.insert(entry.into()).clone())
