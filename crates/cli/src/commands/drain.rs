@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use villein_agent::client::drain::{self, Order, Target};
 use villein_client::catalog::Catalog;
 use villein_client::drain::safe::{self, Lifetime};
-use villein_client::drain::{Agent, Change, as_listed, described, drain_one, line};
+use villein_client::drain::{Agent, Change, as_listed, described, drain_all, fail_if_unconfirmed, line};
 use villein_client::{Failure, Outcome, OwnerCheck, connect_quietly_with, connect_without_secrets, warn};
 use villein_model::drain::{DrainReason, FINAL_PAUSE};
 use villein_model::problem::listed;
@@ -63,8 +63,7 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
     let reservation =
         is_checked.then(|| safe::check(&mut client, &targets, Lifetime::MustLast)).transpose()?;
 
-    let mut unconfirmed = Vec::new();
-    let mut has_changed = false;
+    let mut orders = Vec::new();
     for target in targets {
         let order = Order {
             target,
@@ -75,20 +74,19 @@ pub(crate) fn run(args: &DrainArgs, out: &mut impl Write) -> Outcome {
         };
         let compares = args.detailed_exitcode || (args.off && is_known);
         let change = if compares { Change::of(&order, &mut client)? } else { Change::Needed };
-        has_changed |= change == Change::Needed;
-
-        let _reminder = is_known.then(|| remind(args, &order, &agent.host));
-        let ending = drain_one(&mut client, &order, change, &agent, reservation.as_ref(), out);
-        unconfirmed.extend(ending.inspect_err(|_| safe::release(&mut client, reservation.as_ref()))?);
+        orders.push((order, change));
     }
+
+    let reminder = |order: &Order| is_known.then(|| remind(args, order, &agent.host));
+    let ending = drain_all(&mut client, &orders, &agent, reservation.as_ref(), reminder, out);
     safe::release(&mut client, reservation.as_ref());
+    let unconfirmed = ending?;
     if is_whole_host && !args.off {
         warn_of_duties(args, &agent);
     }
 
-    if !unconfirmed.is_empty() {
-        return Err(Failure::Message(unconfirmed.join("\n").into()));
-    }
+    fail_if_unconfirmed(&unconfirmed)?;
+    let has_changed = orders.iter().any(|(_, change)| *change == Change::Needed);
     succeed(args.detailed_exitcode && has_changed)
 }
 
@@ -168,7 +166,9 @@ fn look_ahead(client: &mut Client, args: &DrainArgs, named: &[Target]) -> Result
         }
         let leases = catalog.stats.get(&b"duties"[..]).into_iter().flat_map(|leases| leases.keys().cloned());
         let host = escape::line(host).into_owned();
-        return Ok(Some(Agent { host, remaining, leases: Some(leases.collect()) }));
+        let mut external = own.iter().filter(|one| !args.off && one.place().is_some());
+        let has_external_target = external.any(|one| targets.iter().any(|target| target.covers(one)));
+        return Ok(Some(Agent { host, remaining, leases: Some(leases.collect()), has_external_target }));
     }
 }
 

@@ -1,17 +1,21 @@
 //! Performs a drain over a connection, and says how it has ended. [`safe`] refuses one that would cause an outage.
 
+mod batch;
 pub mod safe;
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use villein_agent::client::drain::{self, Answer, DrainClient, Order, Step, Target};
+use villein_agent::client::drain::{self, Order, Target};
 use villein_core::gotext::duration;
 use villein_model::problem::listed;
+use villein_model::service::Instance;
 use villein_model::text::escape;
 use villein_rpc::response::Finding;
-use villein_rpc::{Client, RpcError, Text};
+use villein_rpc::{Client, Text};
 
+use self::batch::{Batch, Ended};
 use self::safe::Lifetime;
 use crate::catalog::Catalog;
 use crate::{Failure, Outcome, failed, warn};
@@ -24,12 +28,29 @@ pub struct Agent {
     pub remaining: Vec<(Target, Target)>,
     /// The names of its leases before the drain; `None` if they are unknown.
     pub leases: Option<Vec<Text>>,
+    /// Whether a drained service or instance has a backend that other hosts can declare too.
+    pub has_external_target: bool,
 }
 
 impl Agent {
     /// An agent that has not said who it is.
     pub fn unknown() -> Agent {
-        Agent { host: "this host".to_owned(), remaining: Vec::new(), leases: None }
+        Agent {
+            host: "this host".to_owned(),
+            remaining: Vec::new(),
+            leases: None,
+            has_external_target: false,
+        }
+    }
+
+    /// The other drains that still apply to the target of this order.
+    fn remaining_of(&self, order: &Order) -> Vec<&Target> {
+        self.remaining.iter().filter(|(of, _)| *of == order.target).map(|(_, other)| other).collect()
+    }
+
+    /// Whether this order cannot return its target to service, because the host stays drained.
+    fn blocks(&self, order: &Order) -> bool {
+        self.remaining_of(order).contains(&&Target::Host)
     }
 }
 
@@ -60,8 +81,9 @@ impl Change {
 
 /// Performs one order for another command, and prints only warnings.
 pub fn quietly(client: &mut Client, order: &Order) -> Outcome {
-    drain_one(client, order, Change::Needed, &Agent::unknown(), None, &mut io::sink())?
-        .map_or(Ok(()), |why| Err(Failure::Message(why.into())))
+    let orders = [(order.clone(), Change::Needed)];
+    let unconfirmed = drain_all(client, &orders, &Agent::unknown(), None, |_| (), &mut io::sink())?;
+    fail_if_unconfirmed(&unconfirmed)
 }
 
 /// The same for several drains, unless they would cause an outage. Returns whether they are in force.
@@ -72,45 +94,90 @@ pub fn quietly_if_safe(client: &mut Client, orders: &[Order]) -> Result<bool, Fa
     let targets: Vec<Target> = orders.iter().map(|order| order.target.clone()).collect();
     let Ok(reservation) = safe::check(client, &targets, Lifetime::Brief) else { return refused(client) };
 
-    let agent = Agent::unknown();
-    let first_error = orders.iter().find_map(|order| {
-        drain_one(client, order, Change::Needed, &agent, Some(&reservation), &mut io::sink()).transpose()
-    });
+    let orders: Vec<_> = orders.iter().map(|order| (order.clone(), Change::Needed)).collect();
+    let ending = drain_all(client, &orders, &Agent::unknown(), Some(&reservation), |_| (), &mut io::sink());
     safe::release(client, Some(&reservation));
 
-    match first_error {
-        None => Ok(true),
-        Some(Ok(unconfirmed)) => Err(Failure::Message(unconfirmed.into())),
-        Some(Err(_)) => refused(client),
+    match ending {
+        Ok(unconfirmed) => fail_if_unconfirmed(&unconfirmed).map(|()| true),
+        Err(_) => refused(client),
     }
 }
 
-/// Performs one order on the agent's host. Returns the error message if the change was made but not confirmed.
-pub fn drain_one(
+/// Turns the result of [`drain_all`] into that of a command.
+pub fn fail_if_unconfirmed(unconfirmed: &[String]) -> Outcome {
+    if unconfirmed.is_empty() { Ok(()) } else { Err(Failure::Message(unconfirmed.join("\n").into())) }
+}
+
+/// Performs orders on the agent's host. Returns an error message for each change that was made but not confirmed.
+///
+/// `while_waiting` is called before each barrier, and its result is dropped afterwards.
+pub fn drain_all<T>(
     client: &mut Client,
-    order: &Order,
-    change: Change,
-    Agent { host, remaining, .. }: &Agent,
+    orders: &[(Order, Change)],
+    agent: &Agent,
     reservation: Option<&safe::Reservation>,
+    while_waiting: impl Fn(&Order) -> T,
+    out: &mut impl Write,
+) -> Result<Vec<String>, Failure> {
+    // The barrier may wait for them until its timeout, so the operator hears of them first.
+    for (order, _) in orders {
+        agent.remaining_of(order).into_iter().for_each(warn_of_remaining);
+    }
+
+    let Batch { ended, refusal } = Batch::perform(client, orders, agent, while_waiting)?;
+    if let Some(reservation) = reservation {
+        reservation.confirm(client, &ended)?;
+    }
+
+    // Hosts that drain a backend at the same time know of each other by now.
+    let catalog = (agent.has_external_target.then(|| Catalog::fetch(client, &[])).transpose())
+        .map_err(failed("Error checking the other hosts that declare the backend"))?;
+
+    let mut unconfirmed = Vec::new();
+    for one in ended {
+        let others = catalog.as_ref().map_or_default(|catalog| other_declarations(one.order, catalog));
+        unconfirmed.extend(report(one, &others, agent, out)?);
+    }
+    if let Some(refusal) = refusal {
+        unconfirmed.iter().for_each(|text| warn(text));
+        return Err(refusal);
+    }
+    Ok(unconfirmed)
+}
+
+/// A line for each declaration that still brings traffic to a backend which this order has drained.
+fn other_declarations(order: &Order, catalog: &Catalog) -> String {
+    if order.off || described(&order.target).is_none() {
+        return String::new();
+    }
+
+    let (target, services) = (order.target.as_listed(&catalog.stats), &catalog.services);
+    let own = catalog.stat("agent", "name").into_iter().flat_map(|host| services.on(host));
+    let others = own.filter(|one| target.covers(one)).flat_map(|one| services.undrained_declarations(one));
+    let line = |other: Instance<'_>| {
+        let (host, health) = (escape::line(&other.host().name), other.health.word());
+        format!(
+            "\n  {host}: {} ({health}): run 'villein drain -instance={}' there",
+            other.socket_text(),
+            other.id()
+        )
+    };
+    others.map(line).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Says how an order has ended. Returns the error message if the change was not confirmed, or `others` still declare its backend.
+fn report(
+    Ended { order, change, outcome, waited }: Ended<'_>,
+    others: &str,
+    agent: &Agent,
     out: &mut impl Write,
 ) -> Result<Option<String>, Failure> {
-    let (subject, context) = subject(&order.target, host);
-    let context = if order.off { "Error ending the drain" } else { context };
-    let (is_off, timeout, began) = (order.off, Duration::from_nanos(order.timeout_ns), Instant::now());
-    let done = summary(order, change, &subject);
+    let (host, is_off, timeout) = (&agent.host, order.off, Duration::from_nanos(order.timeout_ns));
+    let done = summary(order, change, &subject(&order.target, host));
     let state = if is_off { "back in service" } else { "out of the load balancers" };
-    let remaining: Vec<&Target> =
-        remaining.iter().filter(|(of, _)| *of == order.target).map(|(_, other)| other).collect();
-    // The barrier may wait for them until its timeout, so the operator hears of them first.
-    remaining.iter().copied().for_each(warn_of_remaining);
+    let remaining = agent.remaining_of(order);
 
-    // No service returns while its host is drained, so the barrier gets the shortest timeout.
-    let is_blocked = remaining.contains(&&Target::Host);
-    let timeout_ns = if is_blocked { 1 } else { order.timeout_ns };
-    let outcome = perform(client, Order { timeout_ns, ..order.clone() }, change, context)?;
-    if let Some(reservation) = reservation {
-        reservation.confirm(client, order, &outcome)?;
-    }
     match outcome {
         drain::Outcome::Confirmed { passed_over, left, unsupported, late, needs_vote } => {
             if !is_off {
@@ -118,6 +185,11 @@ pub fn drain_one(
             }
             if let Some(warning) = needs_vote {
                 warn(&format!("Warning: {}", escape::line(&warning)));
+            }
+            if !others.is_empty() {
+                return Ok(Some(format!(
+                    "{done}, but the backend can get traffic until its other declarations are drained too:{others}"
+                )));
             }
             if late.is_empty() && !remaining.is_empty() {
                 let names: Vec<Text> = remaining
@@ -136,18 +208,18 @@ pub fn drain_one(
                 writeln!(out, "{done}.")?;
             }
         }
-        drain::Outcome::Refused(why) => return Err(failed(context)(RpcError::Refused(why))),
-        drain::Outcome::Unconfirmed(_) if is_blocked => {
+        drain::Outcome::Refused(_) => unreachable!("a refused order has no barrier"),
+        drain::Outcome::Unconfirmed(_) if agent.blocks(order) => {
             return Ok(Some(format!("{done}, but it stays out of service while the host is drained.")));
         }
         drain::Outcome::Unconfirmed(blockers) => {
-            let outcome = if began.elapsed() < timeout {
+            let outcome = if waited < timeout {
                 "the change is not confirmed".to_owned()
             } else {
                 format!("timed out after {} waiting for", duration(timeout))
             };
             let blockers: String = blockers.iter().map(line).collect();
-            return Ok(Some(format!("{done}, but {outcome}:{blockers}")));
+            return Ok(Some(format!("{done}, but {outcome}:{blockers}{others}")));
         }
     }
     Ok(None)
@@ -207,43 +279,12 @@ fn summary(order: &Order, change: Change, subject: &str) -> String {
     }
 }
 
-/// What is drained, and the beginning of an error about that.
-fn subject(target: &Target, host: &str) -> (String, &'static str) {
+/// What is drained.
+fn subject(target: &Target, host: &str) -> String {
     match target {
-        Target::Service(name) => {
-            (format!("service {} on {host}", escape::line(name)), "Error draining the service")
-        }
-        Target::Instance(id) => {
-            (format!("instance {} on {host}", escape::line(id)), "Error draining the instance")
-        }
-        Target::Host | Target::Shutdown => (host.to_owned(), "Error draining this host"),
-    }
-}
-
-/// Drives the client to its outcome. `Err` means that the connection has broken.
-fn perform(
-    client: &mut Client,
-    order: Order,
-    change: Change,
-    context: &'static str,
-) -> Result<drain::Outcome, Failure> {
-    // The end of a drain is always requested, so that the agent refuses a misspelt target.
-    let keeps_drain = change == Change::AlreadyMade && !order.off;
-
-    let (mut drain, mut step) = DrainClient::start(order);
-    loop {
-        let (reply, context) = match step {
-            Step::Change(_) if keeps_drain => (Ok(Answer::Done), context),
-            Step::Change(request) => (client.perform(&request).map(|()| Answer::Done), context),
-            Step::Await(barrier) => {
-                (client.await_drain(barrier).map(Answer::Blockers), "Error waiting for the members")
-            }
-            Step::End(outcome) => return Ok(outcome),
-        };
-        step = drain.handle(match reply {
-            Err(RpcError::Refused(why)) => Answer::Refused(why),
-            reply => reply.map_err(failed(context))?,
-        });
+        Target::Service(name) => format!("service {} on {host}", escape::line(name)),
+        Target::Instance(id) => format!("instance {} on {host}", escape::line(id)),
+        Target::Host | Target::Shutdown => host.to_owned(),
     }
 }
 

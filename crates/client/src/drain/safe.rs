@@ -6,7 +6,7 @@
 
 use std::slice;
 
-use villein_agent::client::drain::{self, AddressLoss, Order, Target};
+use villein_agent::client::drain::{self, AddressLoss, Target};
 use villein_model::problem::listed;
 use villein_model::service::Instance;
 use villein_model::text::escape;
@@ -14,6 +14,7 @@ use villein_rpc::response::{Duties, Duty, Status};
 use villein_rpc::voters::{Margin, intent};
 use villein_rpc::{Client, Text};
 
+use super::batch::Ended;
 use crate::catalog::Catalog;
 use crate::{Failure, Outcome, failed, margin};
 
@@ -166,9 +167,15 @@ fn harm_to_duties(
 }
 
 impl Reservation {
-    /// Checks a drain that is in force, and ends it if another one has made it unsafe.
-    pub fn confirm(&self, client: &mut Client, order: &Order, outcome: &drain::Outcome) -> Outcome {
-        let drain::Outcome::Confirmed { needs_vote, .. } = outcome else { return Ok(()) };
+    /// Checks drains that are in force, and ends them all if another one has made them unsafe.
+    pub(super) fn confirm(&self, client: &mut Client, ended: &[Ended<'_>]) -> Outcome {
+        // Only the drain of a host can need a vote, and it comes alone.
+        let confirmed = ended.iter().find_map(|one| match &one.outcome {
+            drain::Outcome::Confirmed { needs_vote, .. } => Some(needs_vote),
+            _ => None,
+        });
+        let Some(needs_vote) = confirmed else { return Ok(()) };
+
         let catalog = Catalog::fetch(client, &[]).map_err(failed(CHECKING))?;
         let all = catalog.services.of(&[]);
         let is_served = |service: &&String| {
@@ -188,10 +195,12 @@ impl Reservation {
         if reasons.is_empty() {
             return Ok(());
         }
-        if !self.drained.iter().any(|drained| drained.is(&order.target)) {
-            client
-                .perform(&order.target.request(true, 0, &order.reason))
-                .map_err(failed("Error ending an unsafe drain"))?;
+        for Ended { order, .. } in ended {
+            if !self.drained.iter().any(|drained| drained.is(&order.target)) {
+                client
+                    .perform(&order.target.request(true, 0, &order.reason))
+                    .map_err(failed("Error ending an unsafe drain"))?;
+            }
         }
         Err(refusal(&reasons, &[]))
     }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 agent_tests! {
     refused_registration_has_a_reason_and_no_effect,
     vanished_service_is_dismissed_for_all_hosts,
+    drain_of_a_backend_fails_until_all_its_hosts_have_drained_it,
     drain_by_the_id_of_a_twin_is_checked_as_one_of_its_instance,
 }
 
@@ -41,6 +42,23 @@ fn refused_registration_has_a_reason_and_no_effect(runtime: Runtime) {
     let (status, body) = owner.http("PUT /v1/instances/db", r#"{"name": "db", "prot": 81}"#);
     assert!(status == 400 && body.contains("did you mean 'port'?"), "{status} {body}");
     other.sees("web=well");
+}
+
+fn drain_of_a_backend_fails_until_all_its_hosts_have_drained_it(runtime: Runtime) {
+    let config =
+        json!({"services": [{"name": "db", "address": "db.invalid", "port": 5432, "check": "none"}]});
+    let (owner, other) = pair(runtime, 151, config.clone(), |_| config);
+    for host in [&owner, &other] {
+        let both = "db.invalid:5432 (db on other)  db.invalid:5432 (db on owner)";
+        first("both are listed", || villein(host, "services"), |printed| printed.stdout.contains(both));
+    }
+
+    let early = villein(&owner, "drain -force -service=db");
+    let remedy = "other: db.invalid:5432 (healthy): run 'villein drain -instance=db' there";
+    assert!(early.status == Some(1) && early.stdout.contains(remedy), "{early:?}");
+
+    succeeds(&other, "drain -force -instance=db");
+    succeeds(&owner, "drain -force -service=db");
 }
 
 fn vanished_service_is_dismissed_for_all_hosts(runtime: Runtime) {

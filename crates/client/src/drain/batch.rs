@@ -1,0 +1,140 @@
+//! Makes the changes of several orders, and only then waits for the members, so that load balancers apply them together.
+//!
+//! A barrier waits until the files of one service have the host's whole list. So the drains of a service share one. The end of a
+//! drain needs its own, because it also waits for the checks of its target.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use villein_agent::client::drain::{self, Answer, DrainClient, Order, Step, Target};
+use villein_model::service::ServiceName;
+use villein_rpc::drain::AwaitDrain;
+use villein_rpc::{Client, RpcError};
+
+use super::{Agent, Change};
+use crate::catalog::Catalog;
+use crate::{Failure, failed};
+
+/// What has become of some orders.
+pub(super) struct Batch<'a> {
+    /// Those whose changes are in force.
+    pub(super) ended: Vec<Ended<'a>>,
+    /// Why the next one was refused. The later ones were not tried.
+    pub(super) refusal: Option<Failure>,
+}
+
+/// An order whose barrier is over.
+pub(super) struct Ended<'a> {
+    pub(super) order: &'a Order,
+    pub(super) change: Change,
+    pub(super) outcome: drain::Outcome,
+    /// For how long the barrier has waited.
+    pub(super) waited: Duration,
+}
+
+impl<'a> Batch<'a> {
+    /// `Err` means that the connection has broken.
+    pub(super) fn perform<T>(
+        client: &mut Client,
+        orders: &'a [(Order, Change)],
+        agent: &Agent,
+        while_waiting: impl Fn(&Order) -> T,
+    ) -> Result<Batch<'a>, Failure> {
+        // Without the catalog, each order has its own barrier.
+        let catalog = if orders.len() > 1 { Catalog::fetch(client, &[]).ok() } else { None };
+
+        let mut batch = Batch { ended: Vec::new(), refusal: None };
+        let mut begun = Vec::new();
+        for (order, change) in orders {
+            // No service returns while its host is drained, so the barrier gets the shortest timeout.
+            let timeout_ns = if agent.blocks(order) { 1 } else { order.timeout_ns };
+            let (mut drain, step) = DrainClient::start(Order { timeout_ns, ..order.clone() });
+            match drain.handle(make_change(client, step, order, *change)?) {
+                Step::Await(barrier) => begun.push((order, *change, drain, barrier)),
+                Step::End(drain::Outcome::Refused(why)) => {
+                    batch.refusal = Some(failed(context(order))(RpcError::Refused(why)));
+                    break;
+                }
+                step => unreachable!("a change is followed by its barrier, and not by {step:?}"),
+            }
+        }
+
+        let mut by_service = BTreeMap::<ServiceName, (drain::Outcome, Duration)>::new();
+        for (order, change, drain, barrier) in begun {
+            let service = catalog.as_ref().and_then(|catalog| drained_service(order, catalog));
+            let (outcome, waited) = match service.as_ref().and_then(|service| by_service.get(service)) {
+                Some(shared) => shared.clone(),
+                None => {
+                    let _guard = while_waiting(order);
+                    wait(client, drain, barrier)?
+                }
+            };
+            if let Some(service) = service {
+                by_service.insert(service, (without_warnings(&outcome), waited));
+            }
+            batch.ended.push(Ended { order, change, outcome, waited });
+        }
+        Ok(batch)
+    }
+}
+
+fn make_change(client: &mut Client, step: Step, order: &Order, change: Change) -> Result<Answer, Failure> {
+    let Step::Change(request) = step else { unreachable!("a drain begins with its change") };
+
+    // The end of a drain is always requested, so that the agent refuses a misspelt target.
+    if change == Change::AlreadyMade && !order.off {
+        return Ok(Answer::Done);
+    }
+    answer(client.perform(&request).map(|()| Answer::Done), context(order))
+}
+
+fn wait(
+    client: &mut Client,
+    mut drain: DrainClient,
+    barrier: AwaitDrain,
+) -> Result<(drain::Outcome, Duration), Failure> {
+    let began = Instant::now();
+    let reply = client.await_drain(barrier).map(Answer::Blockers);
+    match drain.handle(answer(reply, "Error waiting for the members")?) {
+        Step::End(outcome) => Ok((outcome, began.elapsed())),
+        step => unreachable!("a drain ends with its barrier, and not with {step:?}"),
+    }
+}
+
+fn answer(reply: Result<Answer, RpcError>, context: &'static str) -> Result<Answer, Failure> {
+    match reply {
+        Err(RpcError::Refused(why)) => Ok(Answer::Refused(why)),
+        reply => reply.map_err(failed(context)),
+    }
+}
+
+/// The service whose barrier confirms this order; `None` if it needs its own.
+fn drained_service(order: &Order, catalog: &Catalog) -> Option<ServiceName> {
+    if order.off || matches!(order.target, Target::Host | Target::Shutdown) {
+        return None;
+    }
+    let target = order.target.as_listed(&catalog.stats);
+    let one = catalog.services.all_on(catalog.stat("agent", "name")?).find(|one| target.covers(one))?;
+    Some(ServiceName(one.service().0.to_owned()))
+}
+
+/// The outcome for the further orders of a barrier, so that its unasked members are named once.
+fn without_warnings(outcome: &drain::Outcome) -> drain::Outcome {
+    let mut outcome = outcome.clone();
+    if let drain::Outcome::Confirmed { passed_over, left, unsupported, .. } = &mut outcome {
+        passed_over.clear();
+        left.clear();
+        unsupported.clear();
+    }
+    outcome
+}
+
+/// The beginning of an error about an order.
+fn context(order: &Order) -> &'static str {
+    match order.target {
+        _ if order.off => "Error ending the drain",
+        Target::Service(_) => "Error draining the service",
+        Target::Instance(_) => "Error draining the instance",
+        Target::Host | Target::Shutdown => "Error draining this host",
+    }
+}
