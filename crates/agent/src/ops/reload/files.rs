@@ -7,6 +7,7 @@ use super::renames::follows_rename;
 use crate::features::files::{Fate, FileEffect, HoldReason, Proposal, would_expose};
 use villein_config::Dynamic;
 use villein_config::entry::file::FileRule;
+use villein_config::raw::RawFile;
 use villein_model::text::escape;
 use villein_rpc::reload::{FileChange, state};
 
@@ -22,7 +23,9 @@ pub(super) fn evaluate(
     findings: &mut Findings,
 ) {
     // Otherwise a file with the same entry and template is rendered from what it is rendered from now.
-    let changes_host = proposed.services != current.services || proposed.checks != current.checks;
+    let changes_host = proposed.services != current.services
+        || proposed.checks != current.checks
+        || mirrors(proposed).ne(mirrors(current));
 
     let mut room = PREVIEW_BYTES;
     for (effect, rule) in effects.iter().zip(&proposed.files) {
@@ -82,6 +85,11 @@ pub(super) fn evaluate(
             findings.harm(HarmKind::FileAbandoned, &path, text);
         }
     }
+}
+
+/// The entries whose directories templates may list.
+fn mirrors(settings: &Dynamic) -> impl Iterator<Item = &RawFile> {
+    settings.files.iter().filter(|rule| rule.is_mirror()).map(FileRule::spec)
 }
 
 /// A dry run found no harm in a change that had to be taken back, and it finds none now.

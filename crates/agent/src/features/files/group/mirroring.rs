@@ -50,8 +50,8 @@ impl Group {
         cx: &mut Cx<'_>,
     ) -> (Vec<Target>, Vec<Target>) {
         // A file may fail its check because somebody has deleted one that it lists.
-        let has_failed = self.files.iter().any(|file| file.mirror.is_none() && file.report.failure.is_some());
-        let reads_all = has_failed && purpose == Purpose::Retry;
+        let has_failed = self.files.iter().any(|file| file.may_list_any() && file.report.failure.is_some());
+        let reads_all = has_failed && purpose != Purpose::Look;
 
         let (mut first, mut last) = (Vec::new(), Vec::new());
         for file in &mut self.files {

@@ -124,6 +124,13 @@ impl Previews {
             let checks: Vec<_> = own.filter_map(|(_, part)| part.check.as_ref()).collect();
             effect.check = checks.iter().find(|check| check.is_ok()).or(checks.first()).copied().cloned();
 
+            let has_check = self.entries[at].rule.plan.check.is_some();
+            if has_check && !self.may_create && effect.creates().is_some() {
+                effect
+                    .warnings
+                    .push("its check could not be run, because the directory does not exist yet".to_owned());
+            }
+
             let named = warnings.iter().take(WARNINGS_NAMED);
             effect.warnings.extend(named.map(|why| escape::line(why.as_bytes()).into_owned()));
             if warnings.len() > WARNINGS_NAMED {
