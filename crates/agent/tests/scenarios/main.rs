@@ -35,6 +35,7 @@ mod loaded_files;
 mod maintenance;
 mod mdns;
 mod migration;
+mod mirrors;
 mod mounted_files;
 mod mysql;
 mod partitions;
