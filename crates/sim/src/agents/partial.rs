@@ -72,6 +72,9 @@ impl Plan {
                     self.add_secrets();
                 }
                 self.draw_partial_failures();
+                if self.seed.rng("has mirror").below(3) > 0 {
+                    self.add_mirror();
+                }
             }
             Store::Lost => {
                 let host = HostId(self.roles.len() as u32);

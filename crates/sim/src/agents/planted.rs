@@ -87,6 +87,12 @@ pub enum Fault {
     BelievedRemovals,
     /// A file with a key is written only once.
     UnwatchedKey,
+    /// A mirrored file is removed before the file that lists it has changed.
+    HastyRemoval,
+    /// An empty prefix empties its directory.
+    EmptyPrefixRemoves,
+    /// No mirrored file is ever removed.
+    IgnoredRemoval,
     /// A guard gives its addresses a lifetime of a minute, leaves them to expire, and looks for no other holder.
     StickyAddress,
     /// An agent takes the revision in its file for the one that the program runs.
@@ -111,7 +117,7 @@ pub enum Fault {
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 48] = [
+    pub(super) const ALL: [(Fault, Rule); 51] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -148,6 +154,9 @@ impl Fault {
         (Fault::LostWrites, Rule::KeysAreKept),
         (Fault::LostRenewals, Rule::SessionsLast),
         (Fault::UnwatchedKey, Rule::FilesFollowKeys),
+        (Fault::HastyRemoval, Rule::ListedFilesExist),
+        (Fault::EmptyPrefixRemoves, Rule::MirrorsKeepFiles),
+        (Fault::IgnoredRemoval, Rule::MirrorsFollowKeys),
         (Fault::StickyAddress, Rule::NoAddressTwice),
         (Fault::UnconfirmedRevision, Rule::DrainIsLoaded),
         (Fault::RefusalApplies, Rule::RefusedIsUnapplied),
@@ -179,6 +188,13 @@ impl Fault {
             | Rule::RemediesWork => {
                 let mut plan = Plan::draw_from(seed, &[Kind::Drain, Kind::Undrain, Kind::Tag]);
                 plan.add_site();
+                plan
+            }
+            Rule::ListedFilesExist | Rule::MirrorsKeepFiles | Rule::MirrorsFollowKeys => {
+                let mut plan = Plan::draw_from(seed, &[Kind::Tag]).with_store(Store::Managed);
+                if plan.features.mirror.is_none() {
+                    plan.add_mirror();
+                }
                 plan
             }
             _ if Rule::OF_STORE.contains(&rule) => {

@@ -1,8 +1,10 @@
 //! The trial of one world: its operations, the recovery from them, and a last drain that must succeed.
 
-use super::plan::{Ending, FIRST_STEP, Operation, Plan, Scope, Step, Store, Template, VOTERS};
+use super::plan::{
+    Ending, FIRST_STEP, MIRRORED, Operation, Payload, Plan, Scope, Step, Store, Template, VOTERS,
+};
 use super::planted::Fault;
-use super::rules::{Oracle, Rule, Violation, keys, readers, remedies, rest, status, suppression};
+use super::rules::{Oracle, Rule, Violation, keys, mirror, readers, remedies, rest, status, suppression};
 use super::site::clients::{DRAIN_TIMEOUT, decode, suggested_source};
 use super::site::{SiteHost, SiteWorld};
 use super::truth::State;
@@ -120,6 +122,12 @@ impl Run<'_> {
         if self.world.env.plan.store == Some(Store::Managed) {
             self.world.change_setting();
             self.require(Rule::FilesFollowKeys, DELIVERY, keys::outdated_file)?;
+        }
+        if self.world.env.plan.features.mirror.is_some() {
+            for (slots, payload) in [(0..MIRRORED, Some(Payload::Sound)), (0..1, None)] {
+                self.world.change_mirrored(HostId(0), slots, payload);
+                self.require(Rule::MirrorsFollowKeys, DELIVERY, mirror::outdated)?;
+            }
         }
         let found = rest::dns(&mut self.world);
         self.conclude(Rule::DnsIsTrue, found)?;

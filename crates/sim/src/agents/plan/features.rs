@@ -12,6 +12,9 @@ pub(in crate::agents) const KEY_HOLDERS: u32 = 2;
 /// Names below that prefix.
 pub(in crate::agents) const SECRETS: u8 = 2;
 
+/// Keys below the mirrored prefix.
+pub(in crate::agents) const MIRRORED: u8 = 3;
+
 /// IDs of the registrations that may be twins, and the ports among which they move.
 pub(in crate::agents) const TWINS: u8 = 3;
 pub(in crate::agents) const TWIN_PORTS: [u16; 2] = [9100, 9101];
@@ -25,6 +28,24 @@ pub struct Features {
     pub has_secrets: bool,
     /// Whether clients of the Consul API register instances that share a port.
     pub has_twins: bool,
+    /// Set if the load balancers mirror a prefix into a directory, and list that in a file.
+    pub mirror: Option<Reloads>,
+}
+
+/// The `reload` commands of a mirrored directory and of the file that lists it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reloads {
+    Shared,
+    Separate,
+}
+
+/// A value below the mirrored prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Payload {
+    Sound,
+    FailsCheck,
+    /// It passes the `check`, but the `reload` fails with it.
+    Unloadable,
 }
 
 /// What the operator makes of the template of a frontend.
@@ -118,6 +139,19 @@ impl Plan {
         let kinds = [&Kind::OF_SECRETS[..], &[Kind::ChangeKeys; 3]].concat();
         self.scatter(&kinds, 14, KEY_HOLDERS as usize, rng);
         self.scatter(&[Kind::GetSecret, Kind::PutSecret, Kind::ImportSecret], 2, self.roles.len(), rng);
+    }
+
+    pub(in crate::agents) fn add_mirror(&mut self) {
+        debug_assert_eq!(self.store, Some(Store::Managed));
+        let rng = &mut self.seed.rng("mirror");
+        self.features.mirror = Some([Reloads::Shared, Reloads::Separate][rng.below(2)]);
+
+        for slot in 0..2 {
+            self.add_step(Duration::ZERO, HostId(0), Operation::PutMirrored(slot, Payload::Sound));
+        }
+        let kinds =
+            [&Kind::OF_MIRROR[..], &[Kind::PutMirrored, Kind::PutMirrored, Kind::DeleteMirrored]].concat();
+        self.scatter(&kinds, 14, VOTERS as usize, rng);
     }
 
     pub(super) fn add_twins(&mut self) {

@@ -6,8 +6,8 @@ mod features;
 mod operation;
 mod saved;
 
-pub use self::features::{Features, KeyChange, Template};
-pub(super) use self::features::{KEY_HOLDERS, SECRETS, TWIN_PORTS, TWINS};
+pub use self::features::{Features, KeyChange, Payload, Reloads, Template};
+pub(super) use self::features::{KEY_HOLDERS, MIRRORED, SECRETS, TWIN_PORTS, TWINS};
 pub(super) use self::operation::Kind;
 pub use self::operation::Operation;
 

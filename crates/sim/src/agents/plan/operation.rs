@@ -1,6 +1,9 @@
 //! The operations of a plan, and their kinds.
 
-use super::{KeyChange, RENEWING, REPORTING, SECRETS, SLOTS, Scope, Service, TWIN_PORTS, TWINS, Template};
+use super::{
+    KeyChange, MIRRORED, Payload, RENEWING, REPORTING, SECRETS, SLOTS, Scope, Service, TWIN_PORTS, TWINS,
+    Template,
+};
 use crate::agents::partial::{Partial, Victim};
 use crate::agents::site::damage::FORCE_LEAVE_ISOLATION;
 use crate::network::HostId;
@@ -156,6 +159,12 @@ operations! {
     ExportSecret(u8),
     /// `villein kv import` of its last export
     ImportSecret(u8),
+    /// `villein kv put` below the mirrored prefix
+    PutMirrored(u8, Payload),
+    /// `villein kv delete` there
+    DeleteMirrored(u8),
+    /// All keys there are deleted at once
+    ClearMirrored,
     /// A client of the Consul API registers this ID at the port with this index
     RegisterTwin(u8, u8),
     /// That ID is removed, by `villein deregister` or else through the Consul API
@@ -204,11 +213,13 @@ impl Kind {
     ];
     pub(super) const OF_SECRETS: [Kind; 5] =
         [Kind::ChangeKeys, Kind::PutSecret, Kind::GetSecret, Kind::ExportSecret, Kind::ImportSecret];
+    pub(super) const OF_MIRROR: [Kind; 3] = [Kind::PutMirrored, Kind::DeleteMirrored, Kind::ClearMirrored];
     pub(super) const OF_TWINS: [Kind; 3] = [Kind::RegisterTwin, Kind::DeregisterTwin, Kind::DrainTwin];
 
     /// Whether `Plan::draw_features` adds it, or the like for a store.
     pub(in crate::agents) fn is_of_feature(self) -> bool {
-        let groups = [&Kind::OF_SITE[..], &Kind::OF_SECRETS, &Kind::OF_TWINS, &[Kind::Inspect]];
+        let groups =
+            [&Kind::OF_SITE[..], &Kind::OF_SECRETS, &Kind::OF_MIRROR, &Kind::OF_TWINS, &[Kind::Inspect]];
         groups.iter().any(|kinds| kinds.contains(&self))
     }
 
@@ -343,6 +354,12 @@ impl Operation {
             Kind::GetSecret => Operation::GetSecret(secret),
             Kind::ExportSecret => Operation::ExportSecret(secret),
             Kind::ImportSecret => Operation::ImportSecret(secret),
+            Kind::PutMirrored => {
+                let payload = [Payload::FailsCheck, Payload::Unloadable].get(rng.below(8)).copied();
+                Operation::PutMirrored(rng.below(MIRRORED.into()) as u8, payload.unwrap_or(Payload::Sound))
+            }
+            Kind::DeleteMirrored => Operation::DeleteMirrored(rng.below(MIRRORED.into()) as u8),
+            Kind::ClearMirrored => Operation::ClearMirrored,
             Kind::RegisterTwin => Operation::RegisterTwin(twin, rng.below(TWIN_PORTS.len()) as u8),
             Kind::DeregisterTwin => Operation::DeregisterTwin(twin, rng.below(2) == 0),
             Kind::DrainTwin => Operation::DrainTwin(twin, rng.below(3) > 0),

@@ -5,6 +5,7 @@ mod consumers;
 mod diagnosis;
 pub(super) mod instances;
 pub(super) mod keys;
+pub(super) mod mirror;
 mod notifications;
 pub(super) mod readers;
 mod reloads;
@@ -110,6 +111,13 @@ pub enum Rule {
     SessionsLast,
     /// At rest, generated files have the last value of their key.
     FilesFollowKeys,
+    /// A generated file never lists a mirrored file that is not on the disk.
+    ListedFilesExist,
+    /// A mirrored file has a value of its key that has passed its check. It is removed only after that key has gone while
+    /// another one was there, and nobody else's file is touched.
+    MirrorsKeepFiles,
+    /// At rest, a mirrored directory and its listing have exactly the keys of the prefix.
+    MirrorsFollowKeys,
     /// No agent exits, panics or spins by itself.
     KeepsRunning,
     /// At rest, member lists and load balancers agree with what each host announces, and the duty runs.
@@ -192,6 +200,7 @@ pub(super) struct Oracle {
     samples: notifications::Samples,
     /// The editions that have been in effect while a host had one that should not be.
     seen_editions: BTreeSet<u64>,
+    mirrored: mirror::LoadedFiles,
 }
 
 pub(super) type Verdict = Result<(), (Rule, String)>;
@@ -210,6 +219,7 @@ impl Oracle {
         self.notifications(world)?;
         self.diagnosis(world)?;
         self.secrets(world)?;
+        self.mirrors(world)?;
         self.reloads(world)?;
         self.twins(world)?;
 

@@ -3,7 +3,7 @@
 use super::frontend::{ASK_FRONTEND, CHECK_FRONTEND, RELOAD_FRONTEND};
 use super::machine::{CHECK, DEPLOY, LOADED, ON_MEMBERS, ON_PROBLEM, ON_SERVICES, ON_USER};
 use super::operations::{PACKAGED_RESTART, RESTART};
-use super::{Event, SiteWorld};
+use super::{Event, SiteWorld, mirror};
 use crate::agents::plan::{FIRST_STEP, Scope, Service};
 use crate::agents::planted::Fault;
 use crate::agents::world::Message;
@@ -41,6 +41,10 @@ pub(in crate::agents) enum Job {
     },
     ReloadFrontend,
     AskFrontend,
+    /// A `check` or `reload` of the mirrored directory, or of its listing.
+    Mirror {
+        passes: bool,
+    },
     /// A handler that keeps a list.
     List,
     /// The handler of user events, which has a timeout.
@@ -76,6 +80,9 @@ impl SiteWorld<'_> {
             check if check.starts_with(CHECK_FRONTEND) => {
                 Job::CheckFrontend { passes: host.passes_frontend_check(check) }
             }
+            line if line.starts_with(mirror::COMMAND) => {
+                Job::Mirror { passes: host.passes_mirror_command(line, now < host.bad_reload.1) }
+            }
             ON_MEMBERS => {
                 host.handled.on_member_lines(&variable("SERF_EVENT"), &input);
                 Job::List
@@ -108,7 +115,10 @@ impl SiteWorld<'_> {
             Job::Check | Job::User if hangs => 60_000..61_000,
             Job::Check | Job::Loaded | Job::AskFrontend | Job::List | Job::Alert { .. } => 0..20,
             Job::User => 0..1500,
-            Job::Reload { fails: false } | Job::CheckFrontend { .. } | Job::ReloadFrontend => 0..300,
+            Job::Reload { fails: false }
+            | Job::CheckFrontend { .. }
+            | Job::ReloadFrontend
+            | Job::Mirror { .. } => 0..300,
             Job::Reload { fails: true } | Job::Deploy => 0..6000,
         };
         self.start_child(id, child, job, longest);
@@ -197,7 +207,7 @@ impl SiteWorld<'_> {
                 false
             }
             Job::Reload { fails: true } => !self.hosts[id.index()].has_silent_proxy(),
-            Job::CheckFrontend { passes } => !passes,
+            Job::CheckFrontend { passes } | Job::Mirror { passes } => !passes,
             Job::ReloadFrontend => !self.reload_frontend(id),
             Job::AskFrontend => self.frontend_revision(id).is_none(),
             job => job == Job::Alert { fails: true },

@@ -11,6 +11,7 @@ use super::frontend::{self, Frontend};
 use super::guards::Guard;
 use super::keys::{KeyClient, SETTING_FILE, SETTING_TEMPLATE};
 use super::listeners::{Folded, Watcher};
+use super::mirror::{self, FOREIGN_FILE, LISTING_TEMPLATE};
 use super::operations::Ending;
 use super::readers::Reader;
 use super::secrets::{PREFIX, SECRET_FILE, SECRET_TEMPLATE};
@@ -300,6 +301,7 @@ impl Machine {
         if plan.store == Some(Store::Managed) {
             files.push(json!({"path": SETTING_FILE, "template": SETTING_TEMPLATE.0, "at_least": 0}));
         }
+        files.extend(plan.features.mirror.into_iter().flat_map(mirror::file_entries));
         files
     }
 
@@ -386,8 +388,16 @@ impl SiteHost {
     pub(super) fn boot_up(&mut self) {
         self.clear_run_dir();
         self.files.extend(
-            [TEMPLATE, SERVICES_TEMPLATE, APP_TEMPLATE, SETTING_TEMPLATE, SECRET_TEMPLATE]
-                .map(|(path, text)| (path.to_owned(), text.into())),
+            [
+                TEMPLATE,
+                SERVICES_TEMPLATE,
+                APP_TEMPLATE,
+                SETTING_TEMPLATE,
+                SECRET_TEMPLATE,
+                LISTING_TEMPLATE,
+                FOREIGN_FILE,
+            ]
+            .map(|(path, text)| (path.to_owned(), text.into())),
         );
         self.write_template();
         self.load();

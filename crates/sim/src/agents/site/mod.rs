@@ -19,6 +19,7 @@ pub(super) mod inspections;
 pub(super) mod keys;
 pub(super) mod listeners;
 pub(super) mod machine;
+pub(super) mod mirror;
 pub(super) mod notifications;
 mod operations;
 mod partial;
@@ -68,6 +69,8 @@ pub(super) struct Site<'a> {
     /// The acknowledged value of the key in the generated files.
     pub(super) setting: Option<String>,
     secret_clients: secrets::SecretClients,
+    /// The connections of the commands that change mirrored keys.
+    mirror_calls: Vec<u64>,
     pub(super) inspections: Vec<inspections::Inspection>,
     /// The settings and the RPC commands that its agents have got; `None` unless a test asks for them.
     pub(super) usage: Option<Usage>,
@@ -254,6 +257,7 @@ impl<'a> SiteWorld<'a> {
             uses_keys: plan.store == Some(Store::Managed),
             setting: None,
             secret_clients: secrets::SecretClients::default(),
+            mirror_calls: Vec::new(),
             inspections: Vec::new(),
             usage: plan.records_usage.then(Usage::default),
             clients: BTreeMap::new(),
@@ -321,6 +325,11 @@ impl<'a> SiteWorld<'a> {
             {
                 self.hosts[id.index()].editions.on_template_requested();
                 self.perform(id, action);
+            }
+            Action::File { id: file, path, op: FileOp::Remove }
+                if self.has(Fault::IgnoredRemoval) && *path == *mirror::path(0) =>
+            {
+                self.post(id, Duration::ZERO, Input::File { id: file, result: Ok(None) });
             }
             Action::Review(request) => self.review(id, request),
             Action::Preflight(request) if request.given.is_none() => self.preflight(id),

@@ -5,7 +5,7 @@ use super::machine::{DUTY, Image, REWRITE, SNAPSHOT};
 use super::readers::Reader;
 use super::secrets::CallKind;
 use super::{Event, SiteWorld};
-use crate::agents::plan::{BATCH_SLOT, Operation, Scope, Step, VOTERS};
+use crate::agents::plan::{BATCH_SLOT, MIRRORED, Operation, Scope, Step, VOTERS};
 use crate::agents::planted::Fault;
 use crate::agents::truth::history::End;
 use crate::agents::truth::instances::Target;
@@ -167,6 +167,9 @@ impl SiteWorld<'_> {
             Operation::GetSecret(slot) => self.read_secret(id, slot, CallKind::Get),
             Operation::ExportSecret(slot) => self.read_secret(id, slot, CallKind::Export),
             Operation::ImportSecret(slot) => self.import_secret(id, slot),
+            Operation::PutMirrored(slot, payload) => self.change_mirrored(id, slot..slot + 1, Some(payload)),
+            Operation::DeleteMirrored(slot) => self.change_mirrored(id, slot..slot + 1, None),
+            Operation::ClearMirrored => self.change_mirrored(id, 0..MIRRORED, None),
             operation => self.operate_on_twins(id, operation),
         }
     }

@@ -6,6 +6,7 @@ pub(super) mod alerts;
 mod events;
 pub(super) mod history;
 pub(super) mod instances;
+mod mirrored;
 pub(super) mod secrets;
 pub(super) mod traffic;
 pub(super) mod twins;
@@ -13,6 +14,7 @@ pub(super) mod twins;
 use self::alerts::Alerts;
 use self::events::Events;
 use self::instances::{Instance, Instances};
+use self::mirrored::Mirrored;
 use self::secrets::Secrets;
 use self::traffic::Exclusion;
 use super::plan::{Scope, Service, name};
@@ -65,6 +67,7 @@ pub(super) struct Truth {
     pub(super) unwritable_files: Vec<(HostId, String, bool)>,
     pub(super) forced_leaves: Vec<Removal>,
     pub(super) secrets: Secrets,
+    pub(super) mirrored: Mirrored,
     pub(super) events: Events,
     pub(super) instances: Instances,
     /// The hosts of the last `exec`, and its `-keep`.
