@@ -220,7 +220,9 @@ pub fn run(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> bool
         say::line(options.draw(seed.clone()).encode().trim_end());
         true
     } else if options.planted {
-        Fault::ALL.map(|(fault, rule)| find(seed, fault, rule)).iter().all(|is_found| *is_found)
+        let planted =
+            Fault::ALL.into_iter().filter(|(_, rule)| options.rule.is_none_or(|only| only == *rule));
+        planted.filter(|(fault, rule)| !find(seed, *fault, *rule)).count() == 0
     } else {
         campaign(seed, worlds, options, is_traced)
     }
