@@ -93,9 +93,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let me = Host { member: me, rtt_ms: rtt_ms(&name) };
     let mut extras = Extras::new(leaders, &choice, &form, &members, &services);
     extras.https = https;
-    if matches!(&form, Form::Template(template) if template.reads_mirrors()) {
-        extras.mirrored = entries::mirrored(args).map_err(refused)?;
-    }
+    extras.mirrored = entries::mirrored(&form, args).map_err(refused)?;
     if has_values {
         fetch_values(&mut client, &mut extras, |extras| drop(extras.render(&form, &chosen, &me, None)))?;
     }

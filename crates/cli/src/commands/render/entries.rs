@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
 use villein_client::{connect_quietly, warn};
+use villein_model::render::Form;
 use villein_model::render::mirrored::{Mirrored, file_name};
 use villein_rpc::Request;
 use villein_rpc::config::Configuration;
@@ -42,7 +43,10 @@ pub(super) fn warn_of_other_settings(template: &Path, args: &RenderArgs) {
 }
 
 /// The directories that the agent mirrors, with the files that are in them now. Other programs may have added some.
-pub(super) fn mirrored(args: &RenderArgs) -> Result<Mirrored, String> {
+pub(super) fn mirrored(form: &Form, args: &RenderArgs) -> Result<Mirrored, String> {
+    if !matches!(form, Form::Template(template) if template.reads_mirrors()) {
+        return Ok(Mirrored::default());
+    }
     let config = connect_quietly(&args.rpc).and_then(|mut client| client.call(&Request::Config).ok());
     let config: Configuration =
         config.ok_or("cannot ask the agent which directories it mirrors: run 'sudo villein render'")?;
