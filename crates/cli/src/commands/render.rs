@@ -47,12 +47,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         ));
     }
     let form = form(args)?;
-    let status = match &*args.status {
-        b"" => form.usual_status().into(),
-        status if status == ANY.as_bytes() => Text::default(),
-        status => status.into(),
-    };
-    let filter = MemberFilter { tags: tag_filter(&args.tags)?, status, name: args.name.clone() };
+    let filter = member_filter(args, &form)?;
     let has_values = matches!(&form, Form::Template(template) if template.reads_values());
     let mut client = if has_values { connect(&args.rpc) } else { connect_without_secrets(&args.rpc) }?;
     let choice = |service| {
@@ -113,6 +108,15 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         Ok(contents.bytes)
     };
     deliver(args, has_values, make, out)
+}
+
+fn member_filter(args: &RenderArgs, form: &Form) -> Result<MemberFilter, Failure> {
+    let status = match &*args.status {
+        b"" => form.usual_status().into(),
+        status if status == ANY.as_bytes() => Text::default(),
+        status => status.into(),
+    };
+    Ok(MemberFilter { tags: tag_filter(&args.tags)?, status, name: args.name.clone() })
 }
 
 /// Renders until the template has all the values that it reads. They are fetched with this user's permissions.
