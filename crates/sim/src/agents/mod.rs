@@ -124,7 +124,7 @@ impl Options {
         } else if self.print_plan {
             ("print-plan", &["seed", "seeds", "omit", "only", "store", "ending", "aim", "rule"])
         } else if self.planted {
-            ("planted", &["seed"])
+            ("planted", &["seed", "rule"])
         } else {
             (
                 "",
