@@ -234,6 +234,9 @@ remedies! {
     probed_mysql() = "remove \"probe_backends\" from the file's entry, and run 'villein reload'; 'mysqladmin flush-hosts' on the server lifts a ban";
     unresolved_name(name) = "run 'getent ahosts {name}' on that host; correct its resolver, or the instance's address";
     file_warning() = "correct the member's name or tags (see 'villein members'), or change the file's entry or template and run 'villein reload'";
+    malformed_site() = "correct that instance's tag, and run 'villein reload' on its host; a site is a host name such as shop.example.com, without a scheme, port, path or wildcard";
+    site_without_certificate(key) = "store its certificate chain and private key with 'villein kv put {key} -', or correct the name in its service's tag";
+    shared_site() = "remove the site from the tag of one service, or give its instances the same service name; 'villein services -format=json' shows their tags";
     failed_handler() = "read its output with 'journalctl -u villein' on that host";
     dropped_events() = "send the lost events again with 'villein event'; make the handler faster, or give it a higher 'concurrency' or 'queue'";
     readable_secret(path) = "run 'chmod o-rwx {path}'; if untrusted users may have read it, replace the key with 'villein keys -rotate', and replace the tokens";

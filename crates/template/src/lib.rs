@@ -16,6 +16,7 @@
 mod arguments;
 mod arithmetic;
 mod budget;
+mod calls;
 mod containers;
 mod costs;
 mod fault;
@@ -32,6 +33,7 @@ mod rewrite;
 mod run;
 mod values;
 
+pub use self::calls::{Call, Calls, cached_function};
 pub use self::lazy::{Field, Record, lazy};
 pub use self::lists::recorded_lists;
 pub use self::reads::{Names, Reads, recorded_variables};

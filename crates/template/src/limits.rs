@@ -53,3 +53,6 @@ pub(crate) const VISIT: usize = 256;
 /// Names of lists that are recorded as read, and the length of each. A template that exceeds either counts as reading all lists.
 pub(crate) const READ_NAMES: usize = 1000;
 pub(crate) const READ_NAME_LENGTH: usize = 256;
+
+/// Calls of one cached function with different arguments. Each may visit all instances of the cluster.
+pub(crate) const CALLS: usize = 16;

@@ -43,6 +43,7 @@ mod permissions;
 mod released;
 mod replay;
 mod revocation;
+mod routed_sites;
 mod rpc_sessions;
 mod rpc_transcripts;
 mod send_failures;

@@ -101,6 +101,9 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
             warn(&for_stderr(&format!("skipped: {why}")));
         }
         contents.remarks.iter().for_each(|text| warn(&for_stderr(text)));
+        for fault in &contents.site_faults {
+            warn(&for_stderr(&format!("the template {fault}")));
+        }
         let least = usize::try_from(args.at_least).unwrap_or(0);
         if contents.members < least {
             return Err(format!("{} members match, but -at-least requires {least}", contents.members));

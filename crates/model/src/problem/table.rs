@@ -342,7 +342,10 @@ problems! {
         /// A file with `probe_backends` lists a backend at port 3306, so MySQL may [ban the host](services.md#mysql-and-mariadb).
         BackendMayBan = "backend-may-ban": Warning, FILE, File, [probed_mysql], has_own_alert: true;
         /// A name or tag of a member does not fit the format of a generated file, the [DNS name of an instance](services.md#backends-outside-the-cluster) does not resolve, or somebody has edited the file.
-        FileContents = "file-contents": Warning, FILE, FileContents, [file_warning, unresolved_name, edited_file, empty_prefix], has_own_alert: true;
+        /// Or a [site](templates.md#sites) has a malformed name, no certificate, or instances of different services. The last two are only information for a minute.
+        FileContents = "file-contents": Warning | Info, FILE, FileContents, [
+            file_warning, unresolved_name, edited_file, empty_prefix, malformed_site, site_without_certificate, shared_site
+        ], has_own_alert: true;
     }
     "Duties" {
         /// No host runs a duty. This is only a warning for the seconds in which the duty awaits its first leader, or freshly booted

@@ -4,6 +4,7 @@ use super::external::{Addresses, Externals};
 use super::mirrored::Mirrored;
 use super::revision::Revision;
 use super::selector::{Choice, Chosen};
+use super::sites::SiteTable;
 use super::{Contents, Form, prometheus, record, template};
 use crate::host::Host;
 use crate::https;
@@ -32,6 +33,8 @@ pub struct Extras {
     pub hides_values: bool,
     /// The files in this host's mirrored directories.
     pub mirrored: Mirrored,
+    /// Set if the template calls `sites`.
+    pub sites: Option<Arc<SiteTable>>,
     /// Set if the file's entry has `loaded`.
     pub revision: Option<Revision>,
     /// The services that the template has read.
@@ -94,7 +97,9 @@ impl Extras {
         let is_template = matches!(form, Form::Template(_));
         let externals =
             if is_template { Externals::of(names, choice, services) } else { Externals::default() };
-        Extras { leaders, instances, externals, https, ..Extras::default() }
+        let reads_sites = matches!(form, Form::Template(template) if template.reads_sites());
+        let sites = reads_sites.then(|| Arc::new(SiteTable::new(services, choice)));
+        Extras { leaders, instances, externals, https, sites, ..Extras::default() }
     }
 
     /// Whether a template may get an instance that has a DNS name, or several declarations.
@@ -131,6 +136,7 @@ impl Extras {
             values: self.values.clone(),
             hides_values: self.hides_values,
             mirrored: self.mirrored.clone(),
+            sites: self.sites.clone(),
             revision: self.revision,
             reads: Arc::default(),
         }

@@ -33,8 +33,8 @@ pub fn instances(
         served.extend(choice.service().map(|name| ServiceName(&**name)));
     }
 
-    // Without that word, `chosen` has no services, so all would seem to be down.
-    let has_lists = matches!(form, Form::Template(template) if template.text.contains("services"));
+    // Otherwise `chosen` has no services, so all would seem to be down.
+    let has_lists = form.may_read_services();
     let is_down = |name: &str| {
         (choice.is_for(name) || has_lists && names.contains(name))
             && !served.contains(&ServiceName(name.as_bytes()))

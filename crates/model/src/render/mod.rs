@@ -17,9 +17,11 @@ pub mod prometheus;
 pub mod record;
 pub mod revision;
 pub mod selector;
+pub mod sites;
 pub mod template;
 pub mod voters;
 
+use self::sites::SiteFault;
 use self::template::Template;
 use crate::host::Host;
 use villein_rpc::response::Member;
@@ -59,12 +61,19 @@ pub struct Contents {
     pub left_out: Vec<String>,
     /// Warnings about it.
     pub remarks: Vec<String>,
+    /// What is wrong with the sites that its template has asked for.
+    pub site_faults: Vec<SiteFault>,
 }
 
 impl Form {
     /// Whether the contents may depend on the leaders of duties.
     pub fn may_read_leaders(&self) -> bool {
         matches!(self, Form::Template(template) if template.text.contains("leaders"))
+    }
+
+    /// Whether the contents may depend on the lists of healthy instances of services.
+    fn may_read_services(&self) -> bool {
+        matches!(self, Form::Template(template) if template.text.contains("services") || template.reads_sites())
     }
 
     /// Expression for the status of the members in a file of this form, if nothing is said about it.

@@ -182,8 +182,8 @@ pub fn choose_services(
     services: &Services,
     mut rtt_ms: impl FnMut(&Text) -> Option<f64>,
 ) -> Chosen {
-    let mentions = |word| matches!(form, Form::Template(template) if template.text.contains(word));
-    let (wants_services, wants_all) = (mentions("services"), mentions("all_services"));
+    let wants_services = form.may_read_services();
+    let wants_all = matches!(form, Form::Template(template) if template.text.contains("all_services"));
     // A template can show a distance without naming it, as with `to_json`.
     let wants_rtt = matches!(form, Form::Template(_));
     // A template without `members` only counts them, and only the hosts of its services have instances for it.

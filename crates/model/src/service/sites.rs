@@ -7,6 +7,7 @@
 use super::{Instance, Provider, endpoint};
 use std::collections::BTreeMap;
 use std::fmt;
+use villein_core::catalog;
 use villein_core::text::Text;
 
 /// A host name in lower case, without a final dot.
@@ -42,13 +43,18 @@ pub struct Sites<'a> {
 }
 
 impl<'a> Sites<'a> {
-    /// Reads the tag, which has one name, or several with commas or spaces between them.
+    /// Reads the tag, which has one name, or several with commas or spaces between them. A host that has left names none.
     pub fn of(hosts: impl IntoIterator<Item = &'a Provider>, tag: &'a [u8]) -> Sites<'a> {
+        let tagged =
+            hosts.into_iter().flat_map(|host| host.instances_where(|entry| entry.definition.has_tag(tag)));
+        Sites::of_instances(tagged, tag)
+    }
+
+    /// The same for some instances.
+    pub fn of_instances(instances: impl IntoIterator<Item = Instance<'a>>, tag: &[u8]) -> Sites<'a> {
         let mut sites = Sites::default();
-        for host in hosts {
-            for instance in host.instances_where(|entry| entry.definition.has_tag(tag)) {
-                sites.add(instance, tag);
-            }
+        for instance in instances {
+            sites.add(instance, tag);
         }
         sites
     }
@@ -68,4 +74,14 @@ impl<'a> Sites<'a> {
             }
         }
     }
+}
+
+/// The instances with this tag that a host has announced last, even if it has left since.
+pub fn announced<'a>(host: &'a Provider, tag: &'a [u8]) -> impl Iterator<Item = Instance<'a>> {
+    host.entries().filter(move |one| one.definition().has_tag(tag))
+}
+
+/// Their entries, by which two states of a host are compared.
+pub fn entries<'a>(host: &'a Provider, tag: &'a [u8]) -> Vec<&'a catalog::Instance> {
+    announced(host, tag).map(|one| one.entry).collect()
 }

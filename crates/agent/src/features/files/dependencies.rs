@@ -16,11 +16,12 @@ use villein_model::marker::Marker;
 use villein_model::records::{of_member, status};
 use villein_model::render::extras::Extras;
 use villein_model::render::selector::choose_services;
+use villein_model::render::sites::SiteTable;
 use villein_model::render::{Contents, Form, keep_last};
-use villein_model::service::{Provider, SERVICES, Services};
+use villein_model::service::{Provider, SERVICES, Services, sites};
 use villein_model::{https, out_of_service};
 use villein_rpc::response;
-use villein_template::{Names, Reads};
+use villein_template::Names;
 
 /// The inputs of one render.
 #[derive(Clone, Debug)]
@@ -32,6 +33,8 @@ pub(super) struct Dependencies {
     spare_members: Option<usize>,
     /// The services that its template has read.
     names: Names,
+    /// The tags in which its template has looked for sites. A new site may have a service that it has not read yet.
+    site_tags: BTreeSet<String>,
     /// Set if its template has read them.
     leaders: Option<Vec<(Text, response::Member)>>,
     /// Addresses of failed hosts. `keep_last` drops such a host when any live member has its address.
@@ -52,10 +55,10 @@ impl Dependencies {
     pub(super) fn new(
         rule: &FileRule,
         form: Form,
-        (reads, contents): (&Reads, Option<&Contents>),
+        (extras, contents): (&Extras, Option<&Contents>),
         snapshot: &Snapshot,
     ) -> Dependencies {
-        let view = &snapshot.view;
+        let (view, reads) = (&snapshot.view, &extras.reads);
 
         // Which error a template ends with can depend on how many hosts it is given, and so can its omissions.
         let exact =
@@ -78,6 +81,7 @@ impl Dependencies {
             shows_tags,
             spare_members,
             names: reads.names(),
+            site_tags: extras.sites.as_deref().map_or_default(SiteTable::tags),
             leaders: reads_leaders.then(|| view.leaders.clone()),
             failed: failed.filter_map(|member| Some(member.ip()?.to_canonical())).collect(),
             selected: None,
@@ -108,6 +112,9 @@ impl Dependencies {
         if old != new || !is_same_host && !new.is_empty() || self.changes_scheme(states) {
             return true;
         }
+        if self.changes_sites(states, is_same_host) {
+            return true;
+        }
         if rule.keep_last && !new.is_empty() && changes_may_fail(states) {
             return true;
         }
@@ -118,6 +125,15 @@ impl Dependencies {
         let is_template = matches!(self.form, Form::Template(_));
         let is_self = is_template && !is_same_host && any(|member, cx| *member.name == *cx.node.name());
         is_self || self.contests_address(members) || self.changes_member_list(rule, members)
+    }
+
+    /// Whether an instance that names a site has changed, or its host has.
+    fn changes_sites(&self, states: [Option<&Provider>; 2], is_same_host: bool) -> bool {
+        self.site_tags.iter().any(|tag| {
+            let [old, new] =
+                states.map(|host| host.map_or_default(|host| sites::entries(host, tag.as_bytes())));
+            old != new || !is_same_host && !new.is_empty()
+        })
     }
 
     /// Whether a target on the host may switch between HTTP and HTTPS.

@@ -27,7 +27,7 @@ use super::update::{Change, FileOutcome};
 use super::wanted_services::ServiceLookups;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use villein_config::entry::file::{FileRule, Source};
@@ -35,11 +35,12 @@ use villein_core::gotext;
 use villein_core::member::Member;
 use villein_core::note::Level;
 use villein_core::store::kv::Scope;
-use villein_core::time::Duration;
+use villein_core::time::{Duration, Instant};
 use villein_model::contact::StaleReason;
 use villein_model::host::Distances;
 use villein_model::io::Clock;
 use villein_model::records::of_member;
+use villein_model::render::sites::SiteFault;
 use villein_model::render::template::Template;
 use villein_model::render::{Form, hosts};
 use villein_model::service::{Provider, ServiceName, Services, changes};
@@ -72,6 +73,8 @@ pub(super) struct GeneratedFile {
     pub(super) addresses: Needs,
     /// Warnings about the contents that were rendered last.
     warnings: Arc<BTreeSet<String>>,
+    /// What is wrong with the sites of its template, and since when. A reload keeps those times.
+    pub(super) site_faults: BTreeMap<SiteFault, Instant>,
     /// Number of members in the contents that were made last, and their distances there.
     members: usize,
     distances: Distances,
@@ -145,6 +148,7 @@ impl GeneratedFile {
             lookups,
             addresses: Needs::default(),
             warnings: Arc::default(),
+            site_faults: BTreeMap::new(),
             members: 0,
             distances: Distances::default(),
             made_of: 0,

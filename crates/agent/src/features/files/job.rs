@@ -237,7 +237,7 @@ impl Job {
         {
             return None;
         }
-        Some(Dependencies::new(&self.rule, self.form.clone(), (&extras.reads, contents), &self.snapshot))
+        Some(Dependencies::new(&self.rule, self.form.clone(), (extras, contents), &self.snapshot))
     }
 
     fn product(&self, contents: Contents, given: &Given, carried: &Carried) -> Product {

@@ -23,6 +23,7 @@ use villein_model::io::Clock;
 use villein_model::io::mounts::{MountGap, MountedCopy};
 use villein_model::out_of_service::OutOfService;
 use villein_model::problem::Dependency;
+use villein_model::render::sites::SiteFault;
 use villein_model::render::template::Template;
 use villein_model::service::Services;
 
@@ -260,6 +261,12 @@ impl<'a> Report<'a> {
             }
         }
         all
+    }
+
+    /// The files whose sites have faults, with the time since which each fault has existed.
+    pub(crate) fn site_faults(self) -> impl Iterator<Item = (String, &'a BTreeMap<SiteFault, Instant>)> {
+        let files = self.0.groups.files().filter(|file| !file.site_faults.is_empty());
+        files.map(|file| (file.shown(), &file.site_faults))
     }
 
     /// The files whose backends are probed, each with the way and with the backends that it lists.

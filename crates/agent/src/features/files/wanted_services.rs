@@ -71,7 +71,8 @@ impl ServiceLookups {
             None => named.clone(),
         };
 
-        let has_other_entries = template.may_list_members() || reads.listed().is_none();
+        let has_other_entries =
+            template.may_list_members() || template.reads_sites() || reads.listed().is_none();
         let mut lookups = ServiceLookups { has_other_entries, ..ServiceLookups::default() };
         for name in &names {
             // The call of a method, as in `services.get('web')`, looks the method's name up first.

@@ -9,7 +9,8 @@ mod encrypted_values;
 pub(crate) mod files;
 mod markers;
 pub(crate) mod mounts;
-pub(crate) mod tls;
+pub(crate) mod routed_sites;
+mod tls;
 mod unknown_services;
 
 use crate::cx::Cx;
@@ -67,6 +68,7 @@ pub(crate) fn problems(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
     all.extend(store::of_host(view, cx));
     all.extend(encrypted_values::problems(view, cx));
     all.extend(files::warnings(view));
+    all.extend(routed_sites::problems(view, cx));
     all.extend(unknown_services::problems(view, cx));
     all.extend(slow_handler(view, now));
     all.extend(forgotten_drain(view, cx));

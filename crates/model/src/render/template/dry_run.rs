@@ -3,6 +3,7 @@
 //! Invariant: nothing is reported as an error if it could work with the real members.
 
 use super::entries::member;
+use super::sites::{self, SiteSource};
 use super::{KEYS, List, Scope, Template, VARIABLES, values};
 use crate::host::Host;
 use crate::limits::TEMPLATE_STEPS;
@@ -33,12 +34,14 @@ pub fn review(template: &Template) -> Result<Vec<String>, String> {
         Err(why) if template.is_empty() => return Ok(vec![why]),
         compiled => compiled?,
     };
-    if let Some(fault) = compiled.undefined(&VARIABLES) {
+    let is_given = |name: &&str| *name != sites::FUNCTION || template.reads_sites();
+    let given: Vec<&str> = VARIABLES.into_iter().filter(is_given).collect();
+    if let Some(fault) = compiled.undefined(&given) {
         return Err(template.describe(&fault));
     }
     let mut remarks = template.warnings(compiled, &BTreeSet::new());
     let lookups = Arc::new(Values::default());
-    match compiled.fill(&made_up_values(&made_up_scope(&lookups)), TEMPLATE_STEPS) {
+    match compiled.fill(&made_up_values(&made_up_scope(template, &lookups)), TEMPLATE_STEPS) {
         Ok(_) | Err(Fault { cause: Cause::Value, .. })
             if STRICT.iter().any(|name| template.text.contains(name)) => {}
         Ok(filled) => remarks.extend(filled.remarks.iter().map(|text| template.warning(text))),
@@ -60,8 +63,11 @@ pub fn unused_revision(template: &Template) -> Option<String> {
     let compiled = template.compiled().ok()?;
     let (revision, reads) = (Revision(0x0123_4567_89ab_cdef), Arc::<Reads>::default());
     let render = |revision| {
-        let scope =
-            Scope { revision: Some(revision), reads: reads.clone(), ..made_up_scope(&Arc::default()) };
+        let scope = Scope {
+            revision: Some(revision),
+            reads: reads.clone(),
+            ..made_up_scope(template, &Arc::default())
+        };
         compiled.fill(&made_up_values(&scope), TEMPLATE_STEPS).ok().map(|filled| filled.text)
     };
 
@@ -87,7 +93,7 @@ pub fn unused_revision(template: &Template) -> Option<String> {
 pub fn unmirrored_directory(template: &Template, directories: &[&Path]) -> Option<String> {
     let compiled = template.compiled().ok().filter(|_| template.reads_mirrors())?;
     let render = |mirrored| {
-        let scope = Scope { mirrored, ..made_up_scope(&Arc::default()) };
+        let scope = Scope { mirrored, ..made_up_scope(template, &Arc::default()) };
         compiled.fill(&made_up_values(&scope), TEMPLATE_STEPS)
     };
 
@@ -98,7 +104,7 @@ pub fn unmirrored_directory(template: &Template, directories: &[&Path]) -> Optio
     render(known.collect()).err().map(|fault| template.describe(&fault))
 }
 
-fn made_up_scope(lookups: &Arc<Values>) -> Scope<'static> {
+fn made_up_scope(template: &Template, lookups: &Arc<Values>) -> Scope<'static> {
     // The entry may name a service, and then its members are instances.
     let (me, both) = (made_up(1, false), vec![made_up(1, true), made_up(2, true)]);
     Scope {
@@ -106,6 +112,7 @@ fn made_up_scope(lookups: &Arc<Values>) -> Scope<'static> {
         unknown: both,
         functions: lookups.functions(),
         mirrored: Mirrored::MadeUp,
+        sites: if template.reads_sites() { SiteSource::MadeUp } else { SiteSource::None },
         ..Scope::default()
     }
 }

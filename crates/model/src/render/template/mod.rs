@@ -6,16 +6,19 @@
 mod blame;
 mod dry_run;
 mod entries;
+mod sites;
 
 pub use self::dry_run::{rehearse, review, unmirrored_directory, unused_revision};
 pub use villein_template::shell_word;
 
 use self::entries::{seen, with_health};
+use self::sites::SiteSource;
 use super::Contents;
 use super::extras::{AnyInstance, Extras};
 use super::mirrored::{self, Mirrored};
 use super::record::identity;
 use super::revision::{self, Revision};
+use super::sites::SiteTable;
 use crate::host::Host;
 use crate::service::{self, Health, ServiceName};
 use crate::text::suggest::nearest;
@@ -29,7 +32,7 @@ use villein_template::{
 };
 
 /// Variables of a template.
-const VARIABLES: [&str; 11] = [
+const VARIABLES: [&str; 12] = [
     "members",
     "services",
     "all_services",
@@ -41,6 +44,7 @@ const VARIABLES: [&str; 11] = [
     FUNCTIONS[0],
     FUNCTIONS[1],
     mirrored::FUNCTION,
+    sites::FUNCTION,
 ];
 
 pub(super) const ALL_INSTANCES: &str = "all_instances";
@@ -61,6 +65,7 @@ pub struct Template {
     compiled: Arc<Result<villein_template::Template, Fault>>,
     reads_values: bool,
     reads_mirrors: bool,
+    reads_sites: bool,
 }
 
 impl Template {
@@ -69,12 +74,15 @@ impl Template {
         let compiled = villein_template::Template::compile(text);
         let reads_values = text.contains("kv") && compiled.as_ref().is_ok_and(villein_template::reads_values);
         let reads_mirrors = compiled.as_ref().is_ok_and(|compiled| compiled.needs_any(&mirrored::READERS));
+        let reads_sites = sites::is_called_in(text)
+            && compiled.as_ref().is_ok_and(|compiled| compiled.needs_any(&[sites::FUNCTION]));
         Template {
             name: name.to_owned(),
             text: text.to_owned(),
             compiled: Arc::new(compiled),
             reads_values,
             reads_mirrors,
+            reads_sites,
         }
     }
 
@@ -104,9 +112,14 @@ impl Template {
         self.reads_mirrors
     }
 
+    /// Whether it calls `sites`, in any branch.
+    pub fn reads_sites(&self) -> bool {
+        self.reads_sites
+    }
+
     /// Whether it may list any service.
     pub fn may_list_services(&self) -> bool {
-        self.text.contains("services") || self.text.contains(ALL_INSTANCES)
+        self.text.contains("services") || self.text.contains(ALL_INSTANCES) || self.reads_sites
     }
 
     /// Whether it may read `members`.
@@ -204,6 +217,7 @@ fn suggest(expression: &str) -> Option<&'static str> {
         ("leaders", Some(_)) => return None,
         ("duties" | "duty", _) => "leaders",
         ("key" | "keyOrDefault", None) if expression.contains('(') => "kv",
+        (sites::FUNCTION, _) if !expression.contains('(') => "sites('TAG')",
         ("hosts" | "nodes", None) => "members",
         (name, None) => nearest(name, &VARIABLES).filter(|meant| *meant != name)?,
         (_, Some(key)) => match key.to_ascii_lowercase().as_str() {
@@ -211,6 +225,7 @@ fn suggest(expression: &str) -> Option<&'static str> {
             "hostname" | "host" | "node" => "name",
             "labels" | "meta" | "vars" => "tags",
             "role" => "tags.role",
+            "cert" | "crt" => "certificate",
             _ => nearest(key, &KEYS).filter(|meant| *meant != key)?,
         },
     })
@@ -242,6 +257,7 @@ struct Scope<'a> {
     /// The table in which they look keys up.
     table: Option<Arc<Values>>,
     mirrored: Mirrored,
+    sites: SiteSource,
     revision: Option<Revision>,
     reads: Arc<Reads>,
 }
@@ -263,6 +279,7 @@ impl<'a> Scope<'a> {
             functions: extras.values.as_ref().map_or_default(Values::functions),
             table: extras.values.clone(),
             mirrored: extras.mirrored.clone(),
+            sites: extras.sites.clone().map_or_default(SiteSource::Table),
             revision: extras.revision,
             reads: extras.reads.clone(),
         }
@@ -284,6 +301,7 @@ fn values(hosts: Vec<Seen<'_>>, scope: &Scope<'_>) -> Value {
     let [services, instances]: [BTreeMap<String, Vec<Value>>; 2] = [services, instances]
         .map(|lists| lists.into_iter().map(|(name, list)| (name.to_owned(), list)).collect());
 
+    let sites = sites::function(&services, scope);
     let unknown = scope.unknown.iter().zip([Health::Healthy, Health::Drained]);
     let all_instances = recorded_lists(
         instances,
@@ -299,7 +317,7 @@ fn values(hosts: Vec<Seen<'_>>, scope: &Scope<'_>) -> Value {
     let mirrored = scope.mirrored.function();
     let revision =
         scope.revision.map_or_else(|| revision::CONSTANT.to_owned(), |revision| revision.to_string());
-    let all = context! { members => Value::from(members), services, all_services, all_instances, leaders, kv, kv_tree, mirrored, revision, self => scope.me, ansible_managed => "Ansible managed" };
+    let all = context! { members => Value::from(members), services, all_services, all_instances, leaders, kv, kv_tree, mirrored, sites, revision, self => scope.me, ansible_managed => "Ansible managed" };
     recorded_variables(all, scope.reads.clone())
 }
 
@@ -371,6 +389,7 @@ pub(super) fn render_with(
             .map(|text| template.warning(text))
             .chain(template.warnings(compiled, &scope.offered))
             .collect(),
+        site_faults: extras.sites.as_deref().map_or_default(SiteTable::faults),
         bytes: filled.text.into_bytes(),
     })
 }

@@ -15,8 +15,10 @@ use crate::io::render::{RenderId, RenderOutput};
 use std::sync::Arc;
 use villein_config::entry::file::Source;
 use villein_core::note::Level;
+use villein_core::time::Instant;
 use villein_model::render::Form;
 use villein_model::render::mirrored::Mirrored;
+use villein_model::render::sites::SiteFault;
 use villein_model::service::changes::Change;
 use villein_model::text::escape;
 
@@ -176,6 +178,7 @@ impl GeneratedFile {
         }
         self.report.warnings = made.warnings.to_report;
         self.warnings = Arc::new(made.warnings.all);
+        self.note_site_faults(made.site_faults, cx.clock.now);
 
         if made.members < self.rule.at_least {
             // A template that fails for too many members is broken, so it is retried in case someone fixes it.
@@ -219,6 +222,14 @@ impl GeneratedFile {
         } else if let Some(known) = self.dependencies.as_ref().filter(|_| self.progress != Progress::Outdated)
         {
             known.verify(&self.rule, cx);
+        }
+    }
+
+    fn note_site_faults(&mut self, faults: Vec<SiteFault>, now: Instant) {
+        let before = std::mem::take(&mut self.site_faults);
+        for fault in faults {
+            let since = before.get(&fault).copied().unwrap_or(now);
+            self.site_faults.insert(fault, since);
         }
     }
 

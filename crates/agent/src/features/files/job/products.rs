@@ -11,6 +11,7 @@ use villein_core::text::Text;
 use villein_model::host::Host;
 use villein_model::render::revision::Revision;
 use villein_model::render::selector::Chosen;
+use villein_model::render::sites::SiteFault;
 use villein_model::render::{Contents, Form};
 use villein_model::service::ServiceName;
 use villein_model::text::escape;
@@ -32,6 +33,7 @@ pub(in crate::features::files) struct Made {
     /// The number of entries that they cannot hold.
     pub(in crate::features::files) left_out: usize,
     pub(in crate::features::files) invalid_keys: BTreeMap<String, String>,
+    pub(in crate::features::files) site_faults: Vec<SiteFault>,
     pub(in crate::features::files) warnings: Warnings,
     pub(in crate::features::files) provenance: Provenance,
     /// `None` unless a template has seen all services.
@@ -65,7 +67,10 @@ pub(in crate::features::files) struct Draft {
 impl Draft {
     pub(super) fn new(contents: Contents, services: BTreeSet<ServiceName>) -> Draft {
         let omitted = contents.left_out.iter().map(|why| format!("omits a member: {why}"));
-        let warnings = omitted.chain(contents.remarks).collect();
+        let warnings = omitted
+            .chain(contents.remarks)
+            .chain(contents.site_faults.iter().map(SiteFault::to_string))
+            .collect();
         Draft { bytes: contents.bytes, members: Some(contents.members), services, warnings }
     }
 
@@ -97,6 +102,7 @@ impl Job {
             left_out: contents.left_out.len(),
             warnings: Warnings::new(&self.rule.shown_path(), &contents, &invalid_keys, logged),
             invalid_keys,
+            site_faults: contents.site_faults,
             provenance: Provenance::of(view, &self.form, carried.lookups.as_ref(), &self.snapshot.own_host),
             service_lookups: None,
             hosts: None,
@@ -170,9 +176,10 @@ impl Warnings {
             omitted.chain(contents.remarks.iter().map(|text| format!("{file}: {text}"))).collect();
         let to_report = first_few(file, all.iter());
 
-        // Invalid keys are a problem of their own in `doctor`.
+        // Invalid keys and sites are problems of their own in `doctor`.
         let skipped = invalid_keys.values().map(|why| escape::line(why.as_bytes()));
         all.extend(skipped.map(|why| format!("{file} skips a value: {why}")));
+        all.extend(contents.site_faults.iter().map(|fault| format!("{file} {fault}")));
         let to_log = first_few(file, all.iter().filter(|text| !logged.contains(*text)));
         Warnings { all: all.into_iter().collect(), to_log, to_report }
     }
