@@ -21,6 +21,7 @@ const QUIET: &[&str] = &[
     "docker::compose::agent_container_is_recreated_and_a_killed_rollout_is_finished",
     "failover::agent_restarts",
     "consul::rollout",
+    "services::sites",
     "services::load_balancers",
     "consul::traefik::polling_traefik_follows_health_drain_and_restart",
     "docker::haproxy_follows_scaled_restarted_and_killed_containers",

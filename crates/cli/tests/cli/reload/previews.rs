@@ -18,6 +18,11 @@ const EDITS: usize = 4;
 fn examples() -> Vec<(Value, String)> {
     let mut all = Vec::new();
     for path in json_files(Path::new(EXAMPLES)) {
+        // Their entries work only in pairs, and with a store. The system test of sites has both.
+        if path.with_file_name("").ends_with("sites") {
+            continue;
+        }
+
         let text = fs::read_to_string(&path).expect("it is listed");
         let lines: Vec<&str> = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
         let settings: Value =

@@ -40,7 +40,7 @@ fn blocks() -> Vec<(String, String, String)> {
 
 /// Services with several instances, and keys as people store them.
 fn host() -> Host {
-    let instance = |(name, id, address)| json!({"name": name, "id": id, "port": 8080, "address": address, "check": "true"});
+    let instance = |(name, id, address)| json!({"name": name, "id": id, "port": 8080, "address": address, "check": "true", "tags": {"site": format!("{name}.test")}});
     let services =
         [("web", "a", "192.0.2.1"), ("web", "b", "2001:db8::1"), ("shop", "c", "2001:db8::2")].map(instance);
     let host = Host::new("n1", "127.0.0.1", Runtime::Smol, |_| json!({"services": services}));

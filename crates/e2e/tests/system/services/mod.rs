@@ -15,6 +15,7 @@ mod loaded_files;
 mod notifications;
 mod owned_files;
 pub(crate) mod secrets;
+mod sites;
 mod template_errors;
 mod tls;
 mod unreachable_backends;
