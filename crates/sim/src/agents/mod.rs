@@ -292,7 +292,8 @@ fn campaign(seed: &Seed, worlds: u64, options: &Options, is_traced: bool) -> boo
     let operations = Kind::value_variants().iter().map(|kind| kind.counter());
     let failures = Partial::value_variants().iter().map(|partial| partial.counter());
     let rules = Rule::counted().filter(|rule| worlds >= LONG_CAMPAIGN || !rule.has_aim()).map(Rule::counter);
-    let has_passed = tally.print(operations.chain(failures).chain(rules));
+    let jobs = rules::jobs::counters(worlds >= LONG_CAMPAIGN);
+    let has_passed = tally.print(operations.chain(failures).chain(rules).chain(jobs));
 
     let is_rare = |rule: &Rule| tally.coverage.get(&rule.counter()).is_none_or(|times| times * 10 < worlds);
     let rare: Vec<Rule> =

@@ -75,6 +75,9 @@ impl Plan {
                 if self.seed.rng("has mirror").below(3) > 0 {
                     self.add_mirror();
                 }
+                if self.seed.rng("has job").below(3) == 0 {
+                    self.add_job();
+                }
             }
             Store::Lost => {
                 let host = HostId(self.roles.len() as u32);

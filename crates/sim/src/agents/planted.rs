@@ -41,7 +41,7 @@ pub enum Fault {
     OnlyEventClock,
     /// Children ignore all signals.
     DeafChildren,
-    /// So does the job of the duty.
+    /// So do the commands of the duty and of the scheduled job.
     DeafJob,
     /// Agents are signalled without an operation.
     StraySignal,
@@ -113,11 +113,15 @@ pub enum Fault {
     LostRequests,
     /// A listener keeps a certificate that is about to expire.
     StuckCertificate,
+    /// An agent takes a job for due again after its run.
+    ForgottenClaim,
+    /// An agent ignores the guards of jobs.
+    LostJobReports,
 }
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 51] = [
+    pub(super) const ALL: [(Fault, Rule); 56] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -169,6 +173,11 @@ impl Fault {
         (Fault::LostRequests, Rule::CommandsAnswer),
         (Fault::SilentStatus, Rule::StatusNamesSteps),
         (Fault::StuckCertificate, Rule::RemediesWork),
+        (Fault::ForgottenClaim, Rule::JobRunsOnce),
+        (Fault::DeafJob, Rule::NoJobTwice),
+        (Fault::DrainNotStored, Rule::JobAvoidsOut),
+        (Fault::LostJobReports, Rule::JobRunsAgain),
+        (Fault::SilentStatus, Rule::JobStatusIsTrue),
     ];
 
     /// A world in which the fault may break this rule.
@@ -197,6 +206,7 @@ impl Fault {
                 }
                 plan
             }
+            _ if Rule::OF_JOB.contains(&rule) => Plan::draw_with_job(seed, rule),
             _ if Rule::OF_STORE.contains(&rule) => {
                 Plan::draw_from(seed, self.operations()).with_store(Store::Managed)
             }

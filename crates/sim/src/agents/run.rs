@@ -1,5 +1,7 @@
 //! The trial of one world: its operations, the recovery from them, and a last drain that must succeed.
 
+mod jobs;
+
 use super::plan::{
     Ending, FIRST_STEP, MIRRORED, Operation, Payload, Plan, Scope, Step, Store, Template, VOTERS,
 };
@@ -97,9 +99,13 @@ impl Run<'_> {
             for action in ["recover", "init"] {
                 self.change_voters(action)?;
             }
+            self.world.env.truth.jobs.on_store_repaired(self.world.now);
         }
 
         self.check_recovery()?;
+        if plan.store == Some(Store::Managed) && plan.features.job.is_some() {
+            self.check_job()?;
+        }
         if plan.ending == Ending::Full { self.check_rest() } else { Ok(()) }
     }
 
@@ -141,7 +147,7 @@ impl Run<'_> {
         let is_idle = |world: &SiteWorld<'_>| world.hosts.iter().all(|host| host.editions.command.is_none());
         self.wait(RELOAD, is_idle)?;
         if !remedies::defects(&self.world).is_empty() {
-            self.require_of_status(Rule::StatusNamesSteps, remedies::unnamed)?;
+            self.require_of_status(Rule::StatusNamesSteps, RECOVERY, remedies::unnamed)?;
         }
 
         let needs_operator = |host: &&SiteHost| remedies::needs_operator(&self.world, host);
@@ -157,16 +163,17 @@ impl Run<'_> {
             // `status` reuses the answers of its last round.
             self.wait(STATUS_PAUSE, |_| false)?;
         }
-        self.require_of_status(Rule::RemediesWork, remedies::unrepaired)
+        self.require_of_status(Rule::RemediesWork, RECOVERY, remedies::unrepaired)
     }
 
-    /// Gives a rule about `status` the time of a recovery to come true.
+    /// Gives a rule about `status` so much time to come true.
     fn require_of_status(
         &mut self,
         rule: Rule,
+        time: Duration,
         differs: fn(&SiteWorld<'_>, &Status) -> Option<String>,
     ) -> Result<(), Violation> {
-        let end = self.world.now + RECOVERY;
+        let end = self.world.now + time;
         // Few hosts have problems of their own, so this one must mostly have heard of them.
         let observer = HostId(VOTERS - 1);
         loop {
@@ -238,7 +245,9 @@ impl Run<'_> {
         self.wait(VOTER_CHANGE, is_needless)?;
 
         let error = conn.and_then(|conn| self.world.env.replies.remove(&conn)?.err());
-        if let Some(source) = error.as_ref().and_then(suggested_source) {
+        let source = error.as_ref().and_then(suggested_source);
+        self.world.env.truth.jobs.may_be_forgotten |= error.is_none() || source.is_some();
+        if let Some(source) = source {
             self.world.change_voters(action, Some(source));
             self.wait(VOTER_CHANGE, |_| false)?;
         }

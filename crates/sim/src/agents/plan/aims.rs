@@ -69,7 +69,7 @@ impl Rule {
     }
 
     pub(in crate::agents) fn has_aim(self) -> bool {
-        AIMS.iter().any(|(rule, _)| *rule == self)
+        Rule::OF_JOB.contains(&self) || AIMS.iter().any(|(rule, _)| *rule == self)
     }
 }
 
@@ -77,6 +77,9 @@ impl Plan {
     /// A world that aims at this rule, or at one that the seed chooses. A rule without an aim gets a random world.
     pub(in crate::agents) fn draw_aimed(seed: Seed, rule: Option<Rule>) -> Plan {
         let rule = rule.unwrap_or_else(|| AIMS[seed.rng("aimed rule").below(AIMS.len())].0);
+        if Rule::OF_JOB.contains(&rule) {
+            return Plan { ending: Ending::Brief, ..Plan::draw_with_job(seed, rule) };
+        }
         let Some((_, draw)) = AIMS.iter().find(|(known, _)| *known == rule) else {
             return Plan::draw_random(seed);
         };

@@ -189,6 +189,7 @@ impl Role {
             has_apis: false,
             speaks_serf: false,
             readers: Vec::new(),
+            has_job: false,
         }
     }
 }

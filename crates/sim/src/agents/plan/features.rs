@@ -1,6 +1,6 @@
 //! The optional features of a world, and the operations that use them. Each has its own randomness.
 
-use super::{FIRST_STEP, Kind, Operation, Plan, Step, Store, VOTERS};
+use super::{FIRST_STEP, Kind, Operation, Plan, Step, Store, VOTERS, Zones};
 use crate::network::HostId;
 use serde::{Deserialize, Serialize};
 use villein_core::rng::Rng;
@@ -28,6 +28,8 @@ pub struct Features {
     pub has_secrets: bool,
     /// Whether clients of the Consul API register instances that share a port.
     pub has_twins: bool,
+    /// Set if hosts have a job that runs every minute.
+    pub job: Option<Zones>,
     /// Set if the load balancers mirror a prefix into a directory, and list that in a file.
     pub mirror: Option<Reloads>,
 }

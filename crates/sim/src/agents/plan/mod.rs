@@ -3,11 +3,14 @@
 mod aims;
 mod draw;
 mod features;
+mod jobs;
 mod operation;
 mod saved;
 
 pub use self::features::{Features, KeyChange, Payload, Reloads, Template};
 pub(super) use self::features::{KEY_HOLDERS, MIRRORED, SECRETS, TWIN_PORTS, TWINS};
+pub(super) use self::jobs::SKEW;
+pub use self::jobs::Zones;
 pub(super) use self::operation::Kind;
 pub use self::operation::Operation;
 
@@ -108,6 +111,8 @@ pub struct Role {
     /// Such a host is only a member: it is never drained.
     pub speaks_serf: bool,
     pub readers: Vec<ReaderRole>,
+    /// Whether it has the scheduled job, in a world that has one.
+    pub has_job: bool,
 }
 
 /// Without the alias, serde would borrow the name from its input.

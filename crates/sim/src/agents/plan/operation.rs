@@ -171,6 +171,12 @@ operations! {
     DeregisterTwin(u8, bool),
     /// `villein drain -instance` for that ID, or the end of that
     DrainTwin(u8, bool),
+    /// `villein jobs -run`
+    RunJob,
+    /// `villein jobs`
+    ListJobs,
+    /// SIGHUP, with the job added or removed
+    ToggleJob,
 }
 
 impl Kind {
@@ -214,12 +220,19 @@ impl Kind {
     pub(super) const OF_SECRETS: [Kind; 5] =
         [Kind::ChangeKeys, Kind::PutSecret, Kind::GetSecret, Kind::ExportSecret, Kind::ImportSecret];
     pub(super) const OF_MIRROR: [Kind; 3] = [Kind::PutMirrored, Kind::DeleteMirrored, Kind::ClearMirrored];
+    pub(super) const OF_JOB: [Kind; 3] = [Kind::RunJob, Kind::ListJobs, Kind::ToggleJob];
     pub(super) const OF_TWINS: [Kind; 3] = [Kind::RegisterTwin, Kind::DeregisterTwin, Kind::DrainTwin];
 
     /// Whether `Plan::draw_features` adds it, or the like for a store.
     pub(in crate::agents) fn is_of_feature(self) -> bool {
-        let groups =
-            [&Kind::OF_SITE[..], &Kind::OF_SECRETS, &Kind::OF_MIRROR, &Kind::OF_TWINS, &[Kind::Inspect]];
+        let groups = [
+            &Kind::OF_SITE[..],
+            &Kind::OF_SECRETS,
+            &Kind::OF_MIRROR,
+            &Kind::OF_TWINS,
+            &Kind::OF_JOB,
+            &[Kind::Inspect],
+        ];
         groups.iter().any(|kinds| kinds.contains(&self))
     }
 
@@ -363,6 +376,9 @@ impl Operation {
             Kind::RegisterTwin => Operation::RegisterTwin(twin, rng.below(TWIN_PORTS.len()) as u8),
             Kind::DeregisterTwin => Operation::DeregisterTwin(twin, rng.below(2) == 0),
             Kind::DrainTwin => Operation::DrainTwin(twin, rng.below(3) > 0),
+            Kind::RunJob => Operation::RunJob,
+            Kind::ListJobs => Operation::ListJobs,
+            Kind::ToggleJob => Operation::ToggleJob,
             _ => unreachable!("{kind:?} needs no feature"),
         }
     }

@@ -4,6 +4,7 @@
 mod consumers;
 mod diagnosis;
 pub(super) mod instances;
+pub(super) mod jobs;
 pub(super) mod keys;
 pub(super) mod mirror;
 mod notifications;
@@ -118,6 +119,16 @@ pub enum Rule {
     MirrorsKeepFiles,
     /// At rest, a mirrored directory and its listing have exactly the keys of the prefix.
     MirrorsFollowKeys,
+    /// No instant of the job's schedule runs twice.
+    JobRunsOnce,
+    /// Two runs of the job never overlap.
+    NoJobTwice,
+    /// A host that is out of service starts no run, unless it was claiming that already.
+    JobAvoidsOut,
+    /// At rest, the job runs again.
+    JobRunsAgain,
+    /// At rest, `status` reports a run that has failed or was lost until the next success, and no job that is healthy or removed.
+    JobStatusIsTrue,
     /// No agent exits, panics or spins by itself.
     KeepsRunning,
     /// At rest, member lists and load balancers agree with what each host announces, and the duty runs.
@@ -161,6 +172,10 @@ impl Rule {
     /// Those that need a store.
     pub(super) const OF_STORE: [Rule; 4] =
         [Rule::StoreServes, Rule::KeysAreKept, Rule::SessionsLast, Rule::FilesFollowKeys];
+
+    /// Those that need a scheduled job.
+    pub(super) const OF_JOB: [Rule; 5] =
+        [Rule::JobRunsOnce, Rule::NoJobTwice, Rule::JobAvoidsOut, Rule::JobRunsAgain, Rule::JobStatusIsTrue];
 
     /// Name under which the worlds are counted in which the rule has applied.
     pub(super) fn counter(self) -> String {
@@ -260,6 +275,7 @@ impl Oracle {
         self.readers(world)?;
         self.consumers(world)?;
         self.keys(world)?;
+        self.jobs(world)?;
         self.forced_leaves(world)?;
         self.reports(world)?;
         if world.env.plan.features.has_site {

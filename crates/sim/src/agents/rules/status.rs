@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::instances::seen_by;
-use super::is_drained;
 use super::rest::{expected, present, tags_of};
+use super::{is_drained, jobs};
 use crate::agents::plan::{BATCH, REPORTING, Scope, name};
 use crate::agents::site::docker::State as Run;
 use crate::agents::site::keys::stored;
@@ -189,7 +189,7 @@ pub(in crate::agents) fn outages(world: &SiteWorld<'_>) -> Option<String> {
     })
 }
 
-/// Whether all hosts, services and the duty are in order. Drains are, while other instances serve.
+/// Whether all hosts, services, the duty and the job are in order. Drains are, while other instances serve.
 pub(in crate::agents) fn is_nothing_wrong(world: &SiteWorld<'_>) -> bool {
     // A member of Serf is worth a warning where `exec` is allowed, and so are two spellings of a name and a wrong clock.
     let is_in_order = |host: &SiteHost| {
@@ -204,6 +204,7 @@ pub(in crate::agents) fn is_nothing_wrong(world: &SiteWorld<'_>) -> bool {
     has_leader
         && !world.env.plan.features.has_twins
         && !is_left_with_one_voter(world)
+        && !jobs::is_stranded(world)
         && unavailable(world).is_empty()
         && world.hosts.iter().all(is_in_order)
 }

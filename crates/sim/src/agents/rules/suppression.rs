@@ -116,6 +116,8 @@ impl Problem {
     fn subject(&self) -> Subject<'_> {
         let file = Service::ALL.into_iter().find(|service| proxy_file(*service) == self.name);
         match (&*self.kind, file) {
+            // Without the store, no job runs.
+            _ if self.code == "job-overdue" => Subject::Store,
             ("unavailable", _) => Subject::Service(&self.name),
             ("file", Some(service)) => Subject::File(service.name()),
             ("file", None) if self.name == APP_FILE => Subject::File(APP),

@@ -61,14 +61,14 @@ impl SiteWorld<'_> {
                     .filter(|host| host.id != id && reaches(id, host.id) && reaches(host.id, id));
                 if let Some(owner) = others.find(|host| host.work.kernel.floating(now) > 0) {
                     let claim = KernelEvent::Claimed(ip, [owner.id.0 as u8; 6]);
-                    self.send_to_guard(id, Duration::ZERO, GuardInput::Kernel(claim));
-                    self.send_to_guard(id, Duration::ZERO, GuardInput::Kernel(KernelEvent::Answered(ip)));
+                    self.send_to_duty(id, Duration::ZERO, GuardInput::Kernel(claim));
+                    self.send_to_duty(id, Duration::ZERO, GuardInput::Kernel(KernelEvent::Answered(ip)));
                 }
             }
             _ => {}
         }
         if let Some(event) = self.hosts[id.index()].work.kernel.perform(request, now + lifetime) {
-            self.send_to_guard(id, Duration::ZERO, GuardInput::Kernel(event));
+            self.send_to_duty(id, Duration::ZERO, GuardInput::Kernel(event));
         }
     }
 
@@ -84,10 +84,6 @@ impl SiteWorld<'_> {
     }
 
     fn notify_of_kernel(&mut self, id: HostId) {
-        self.send_to_guard(
-            id,
-            Duration::ZERO,
-            GuardInput::Kernel(self.hosts[id.index()].work.kernel.state()),
-        );
+        self.send_to_duty(id, Duration::ZERO, GuardInput::Kernel(self.hosts[id.index()].work.kernel.state()));
     }
 }

@@ -41,7 +41,11 @@ impl SiteWorld<'_> {
             Request::Monitor(Monitor { log_level: "debug".into() }),
             Request::Query(Query { name: "load".into(), request_ack: true, ..Query::default() }),
         ];
-        let request = &all[usize::from(choice) % all.len()];
+        self.await_answer(id, &all[usize::from(choice) % all.len()]);
+    }
+
+    /// Sends a request that only reads, and expects its answer.
+    pub(super) fn await_answer(&mut self, id: HostId, request: &Request) {
         let Some(conn) = self.send_plain(id, request) else { return };
         let command = String::from_utf8_lossy(request.command()).into_owned();
         self.env.inspections.push(Inspection { conn, host: id, command, sent: self.now });

@@ -9,6 +9,7 @@ use super::editions::{self, Editions};
 use super::floating::Work;
 use super::frontend::{self, Frontend};
 use super::guards::Guard;
+use super::jobs;
 use super::keys::{KeyClient, SETTING_FILE, SETTING_TEMPLATE};
 use super::listeners::{Folded, Watcher};
 use super::mirror::{self, FOREIGN_FILE, LISTING_TEMPLATE};
@@ -103,7 +104,8 @@ pub(in crate::agents) struct Machine {
     pub(in crate::agents) bad_reload: (u32, Instant),
     pub(super) backup: Option<Image>,
     pub(in crate::agents) children: BTreeMap<ChildKey, Child>,
-    pub(super) guard: Option<Guard>,
+    /// By their numbers.
+    pub(super) guards: BTreeMap<u64, Guard>,
     pub(in crate::agents) work: Work,
     /// Names of the hosts to which the load balancer sends the traffic of each service.
     pub(in crate::agents) loaded: BTreeMap<Service, BTreeSet<String>>,
@@ -271,6 +273,9 @@ impl Machine {
             append(config, "http_addr", TLS_ADDRESS.into());
             append(config, "tls", certificates::tls_entry());
         }
+        if let Some(zones) = plan.features.job.filter(|_| self.role.has_job) {
+            append(config, "jobs", jobs::entry(id, zones));
+        }
         if plan.features.has_secrets {
             append(config, "encrypted_prefixes", json!({"prefix": PREFIX}));
         }
@@ -400,6 +405,7 @@ impl SiteHost {
             .map(|(path, text)| (path.to_owned(), text.into())),
         );
         self.write_template();
+        self.install_time_zone();
         self.load();
     }
 

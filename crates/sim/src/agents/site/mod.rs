@@ -16,6 +16,7 @@ pub(super) mod floating;
 pub(super) mod frontend;
 mod guards;
 pub(super) mod inspections;
+pub(super) mod jobs;
 pub(super) mod keys;
 pub(super) mod listeners;
 pub(super) mod machine;
@@ -30,6 +31,7 @@ pub(super) mod twins;
 use self::children::ChildKey;
 use self::clients::Client;
 use self::deploy::Deployment;
+use self::guards::GuardId;
 use self::machine::Machine;
 use super::plan::{FIRST_STEP, Plan, Step, Store, name, time};
 use super::planted::Fault;
@@ -68,6 +70,8 @@ pub(super) struct Site<'a> {
     pub(super) uses_keys: bool,
     /// The acknowledged value of the key in the generated files.
     pub(super) setting: Option<String>,
+    /// Set at rest, when the command of the job exits at once with this status.
+    pub(super) job_status: Option<u8>,
     secret_clients: secrets::SecretClients,
     /// The connections of the commands that change mirrored keys.
     mirror_calls: Vec<u64>,
@@ -94,16 +98,16 @@ pub(super) enum Event {
     Read(HostId, u64, usize),
     /// An agent that did not answer at the last step works on a generated file.
     FileTouched(HostId),
-    /// Something for the guard with this number.
-    Guard(HostId, u64, guard::GuardInput),
+    /// Something for a guard.
+    Guard(GuardId, guard::GuardInput),
     /// A floating address may have expired.
     AddressExpires(HostId),
     /// The service manager starts a frontend that has crashed.
     StartFrontend(HostId),
     /// The host gets its carrier back.
     PlugIn(HostId),
-    /// That guard looks for an agent.
-    GuardSeeks(HostId, u64),
+    /// A guard looks for an agent.
+    GuardSeeks(GuardId),
     /// The deadline of the `exec` on this connection.
     ExecTick(u64),
     /// The container in this slot has stopped, if it still has this port.
@@ -135,8 +139,8 @@ impl Environment for Site<'_> {
             Event::Watch(host, run) => world.watch(host, run),
             Event::Read(host, run, at) => world.read(host, run, at),
             Event::FileTouched(host) => world.sample_readiness(host),
-            Event::Guard(host, number, input) => world.on_guard_event(host, number, input),
-            Event::GuardSeeks(host, number) => world.connect_guard(host, number),
+            Event::Guard(guard, input) => world.on_guard_event(guard, input),
+            Event::GuardSeeks(guard) => world.connect_guard(guard),
             Event::AddressExpires(host) => world.expire_addresses(host),
             Event::StartFrontend(host) => world.start_frontend(host),
             Event::PlugIn(host) => world.set_carrier(host, true),
@@ -256,6 +260,7 @@ impl<'a> SiteWorld<'a> {
             operated_at: Instant::ORIGIN,
             uses_keys: plan.store == Some(Store::Managed),
             setting: None,
+            job_status: None,
             secret_clients: secrets::SecretClients::default(),
             mirror_calls: Vec::new(),
             inspections: Vec::new(),

@@ -9,6 +9,7 @@ use crate::agents::plan::{BATCH_SLOT, MIRRORED, Operation, Scope, Step, VOTERS};
 use crate::agents::planted::Fault;
 use crate::agents::truth::history::End;
 use crate::agents::truth::instances::Target;
+use crate::agents::truth::jobs;
 use crate::network::{Change, HostId, Transport};
 use villein_agent::client::exec::Pace;
 use villein_agent::io::Input;
@@ -129,6 +130,7 @@ impl SiteWorld<'_> {
             }
             Operation::StepClock(seconds) => {
                 (host.clock_ahead, host.history.has_stepped_clock) = (seconds, true);
+                self.env.truth.jobs.on_clock_step(id, now);
             }
             Operation::Unwritable(time) => {
                 host.unwritable = (format!("{SNAPSHOT}."), host.unwritable.1.max(now + time));
@@ -170,6 +172,9 @@ impl SiteWorld<'_> {
             Operation::PutMirrored(slot, payload) => self.change_mirrored(id, slot..slot + 1, Some(payload)),
             Operation::DeleteMirrored(slot) => self.change_mirrored(id, slot..slot + 1, None),
             Operation::ClearMirrored => self.change_mirrored(id, 0..MIRRORED, None),
+            Operation::RunJob => self.request_run(id),
+            Operation::ListJobs => self.await_answer(id, &Request::Jobs),
+            Operation::ToggleJob => self.reconfigure(id, operation),
             operation => self.operate_on_twins(id, operation),
         }
     }
@@ -216,6 +221,7 @@ impl SiteWorld<'_> {
                     None => host.role.services.push(service),
                 }
             }
+            Operation::ToggleJob => host.role.has_job = !host.role.has_job,
             Operation::Respell => {
                 (host.uses_capitals, host.history.has_respelled) = (!host.uses_capitals, true);
             }
@@ -307,7 +313,8 @@ impl SiteWorld<'_> {
 
     fn power_off(&mut self, id: HostId, pause: Duration) {
         let host = &mut self.hosts[id.index()];
-        (host.has_power, host.guard) = (false, None);
+        host.has_power = false;
+        host.guards.clear();
         host.work.power_off();
         host.children.clear();
         host.frontend.running = None;
@@ -318,6 +325,7 @@ impl SiteWorld<'_> {
         host.docker.power_off(self.now);
         host.history.on_power_off(self.now);
         self.env.truth.instances.on_power_off(id, self.now);
+        self.on_job_ended(id, |_| true, jobs::End::Lost);
         self.plan(pause, Event::Start(id));
     }
 
@@ -325,6 +333,7 @@ impl SiteWorld<'_> {
     fn swap_disk(&mut self, id: HostId, image: Image, pause: Duration, is_backup: bool) {
         self.cut_power(id, pause);
         self.env.uses_keys &= !is_backup;
+        self.env.truth.jobs.may_be_forgotten |= is_backup;
         let hosts = self.hosts.len();
         let host = &mut self.hosts[id.index()];
         host.replace_disk(image);

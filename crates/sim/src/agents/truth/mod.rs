@@ -6,6 +6,7 @@ pub(super) mod alerts;
 mod events;
 pub(super) mod history;
 pub(super) mod instances;
+pub(super) mod jobs;
 mod mirrored;
 pub(super) mod secrets;
 pub(super) mod traffic;
@@ -14,6 +15,7 @@ pub(super) mod twins;
 use self::alerts::Alerts;
 use self::events::Events;
 use self::instances::{Instance, Instances};
+use self::jobs::Jobs;
 use self::mirrored::Mirrored;
 use self::secrets::Secrets;
 use self::traffic::Exclusion;
@@ -68,6 +70,7 @@ pub(super) struct Truth {
     pub(super) forced_leaves: Vec<Removal>,
     pub(super) secrets: Secrets,
     pub(super) mirrored: Mirrored,
+    pub(super) jobs: Jobs,
     pub(super) events: Events,
     pub(super) instances: Instances,
     /// The hosts of the last `exec`, and its `-keep`.
