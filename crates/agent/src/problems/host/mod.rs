@@ -9,8 +9,8 @@ mod encrypted_values;
 pub(crate) mod files;
 mod markers;
 pub(crate) mod mounts;
-pub(crate) mod routed_sites;
-mod tls;
+mod routed_sites;
+pub(crate) mod tls;
 mod unknown_services;
 
 use crate::cx::Cx;
