@@ -160,8 +160,8 @@ impl Agent {
             JobsClient::Key { name, number } => self.send(jobs::Input::Stored(&name, number, outcome), out),
             JobsClient::Scan => self.send(jobs::Input::Scanned(outcome), out),
             JobsClient::List(id) => with_cx!(self, out, |cx| status::jobs::respond(id, &outcome, cx)),
-            JobsClient::Status => with_cx!(self, out, |cx| {
-                self.parts.status.on_jobs(&outcome, &mut self.parts.doctor, view!(self), cx);
+            JobsClient::Status(asked) => with_cx!(self, out, |cx| {
+                self.parts.status.on_jobs(asked, &outcome, &mut self.parts.doctor, view!(self), cx);
             }),
         }
     }

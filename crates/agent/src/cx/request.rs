@@ -91,14 +91,14 @@ pub(crate) enum JobsClient {
     Scan,
     /// A client that lists them.
     List(RequestId),
-    /// A round of `status`.
-    Status,
+    /// The round of `status` that has begun at this time of day.
+    Status(i64),
 }
 
 impl KvClient {
     /// Whether this host would make the request even if it had no use for the store.
     pub(crate) fn is_survey(&self) -> bool {
-        matches!(self, KvClient::Jobs(JobsClient::Scan | JobsClient::Status))
+        matches!(self, KvClient::Jobs(JobsClient::Scan | JobsClient::Status(_)))
     }
 }
 

@@ -15,7 +15,7 @@ mod containers;
 pub(crate) mod duties;
 pub(crate) mod host;
 pub(crate) mod instances;
-mod jobs;
+pub(crate) mod jobs;
 pub(crate) mod keyless;
 mod reach;
 pub(crate) mod reports;

@@ -52,7 +52,7 @@ pub fn exercise(bytes: &[u8]) {
 
     let mut record = Record::decode(bytes).unwrap_or_default();
     let plan = Plan { host: "a", schedule: &schedule, zone: &zone, since: NOW - 86_400 };
-    record.trouble(NOW, |_| false).map(|trouble| trouble.cause());
+    job_json(&job_status("a", &record, record.trouble(NOW, |_| false), NOW));
     record.keep(plan, NOW);
     if record.claim(plan, 1, NOW) {
         assert!(!record.is_due(plan, NOW), "a claim ends what was due");

@@ -27,8 +27,8 @@ pub struct Record {
     pub next: Option<i64>,
     /// When the keeper computed that.
     pub updated: i64,
-    /// Whether an operator waits for a run.
-    pub is_requested: bool,
+    /// When an operator has asked for a run. The request expires, because the agent that would withdraw it may be gone.
+    pub requested: Option<i64>,
     /// The first instant since the last success that did not start in time.
     pub missed: Option<i64>,
     /// The end of the last run that has succeeded.
@@ -104,8 +104,12 @@ impl Record {
         plan.schedule.after(self.floor(plan, now), plan.zone)
     }
 
+    pub fn is_requested(&self, now: i64) -> bool {
+        self.requested.is_some_and(|at| at.abs_diff(now) <= TOLERANCE.unsigned_abs())
+    }
+
     pub fn is_due(&self, plan: Plan<'_>, now: i64) -> bool {
-        self.is_requested || self.next_for(plan, now).is_some_and(|next| next <= now)
+        self.is_requested(now) || self.next_for(plan, now).is_some_and(|next| next <= now)
     }
 
     /// Makes this host the keeper, and brings the schedule and the next instant up to date.
@@ -154,7 +158,7 @@ impl Record {
             Run { host: plan.host.to_owned(), lease, scheduled, started: now, ended: None, outcome: None };
         self.runs.insert(0, run);
         self.runs.truncate(RUNS);
-        self.is_requested = false;
+        self.requested = None;
 
         self.define(plan);
         self.next = self.next_for(plan, now);

@@ -148,7 +148,9 @@ fn job_that_has_never_run_does_not_catch_up_but_is_reported() {
     );
 
     // An operator's run must not bring the missed one back.
-    record.is_requested = true;
+    record.requested = Some(START + 5 * HOUR);
+    assert!(!record.is_due(host.plan(), START + 6 * HOUR), "the request has expired");
+    record.requested = Some(START + 6 * HOUR);
     assert_eq!(host.succeed(&mut record, START + 6 * HOUR), None);
     assert!(!record.is_due(host.plan(), START + 6 * HOUR) && record.runs.len() == 1);
     assert_eq!(reported(&record, START + 6 * HOUR), None);
@@ -229,8 +231,9 @@ fn record_from_the_future_is_reported_and_blocks_nothing() {
 
 #[test]
 fn first_format_is_read() {
-    let stored = br#"{"keeper":"a","schedule":"0 3 * * *","zone":"UTC","next":1798858800,"updated":1798772400,
-        "is_requested":false,"missed":null,"succeeded":null,"runs":[{"host":"a","lease":1,"scheduled":1798772400,
+    let stored =
+        br#"{"keeper":"a","schedule":"0 3 * * *","zone":"UTC","next":1798858800,"updated":1798772400,
+        "requested":null,"missed":null,"succeeded":null,"runs":[{"host":"a","lease":1,"scheduled":1798772400,
         "started":1798772400,"ended":1798772400,"outcome":{"failed":3}}],
         "claimed":[{"first":1798761600,"last":1798761600},{"first":1798771800,"last":1798772400}]}"#;
     let host = Host::new("a", "0 3 * * *", START);
@@ -253,7 +256,7 @@ proptest! {
             match action {
                 0 => record.keeper = None,
                 1 => record.keep(host.plan(), now),
-                2 => record.is_requested = true,
+                2 => record.requested = Some(now),
                 _ => {
                     let instant = host.succeed(&mut record, now);
                     prop_assert!(instant.is_none_or(|instant| instant <= now && claimed.insert(instant)));

@@ -61,14 +61,14 @@ impl Trouble<'_> {
             }
             Trouble::Missed { instant, running } => {
                 let remedy = match running {
-                    Some(run) => remedy::locked_job(&escape::line(run.host.as_bytes())),
+                    Some(run) => remedy::locked_job(escape::line(run.host.as_bytes())),
                     None => remedy::missed_job(job),
                 };
                 problem(&format!("missed its run of {}", utc(instant).strftime("%F %T UTC")), remedy)
             }
             Trouble::FromTheFuture { host, .. } => problem(
                 "has a record from the future",
-                remedy::future_job(&escape::line(host.as_bytes()), job),
+                remedy::future_job(escape::line(host.as_bytes()), job),
             ),
         };
         problem.because(&self.cause())
@@ -83,7 +83,7 @@ impl Trouble<'_> {
         }
     }
 
-    pub(super) fn cause(self) -> String {
+    fn cause(self) -> String {
         match self {
             Trouble::Ended(_, Outcome::Failed(status)) => format!("exit status {status}"),
             Trouble::Ended(_, Outcome::TimedOut) => "it reached its timeout".to_owned(),

@@ -11,6 +11,7 @@ use crate::monitor::sites::Verdict;
 use crate::problems::cluster::members::flapping_members;
 use crate::problems::cluster::services::Services;
 use crate::problems::host::{self, certificates};
+use crate::problems::jobs;
 use crate::view::View;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -19,7 +20,6 @@ use villein_core::member::Status;
 use villein_core::metric::Metric;
 use villein_core::store::{Leadership, Link, VoterList};
 use villein_core::text::Text;
-use villein_model::jobs::is_alive;
 use villein_model::leaders::Term;
 use villein_model::out_of_service;
 use villein_model::problem::kind;
@@ -326,8 +326,7 @@ fn of_jobs(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     for (job, record) in view.features.jobs.report().records() {
         // Prometheus gives each target a label `job`.
         let name = label("job_name", job);
-        let trouble =
-            record.trouble(cx.clock.unix_seconds, |host| cx.stale.is_some() || is_alive(host, cx.node));
+        let trouble = jobs::trouble(record, cx.clock.unix_seconds, cx);
         healthy.push((name.clone(), f64::from(trouble.is_none())));
         running.push((name.clone(), f64::from(record.running().is_some())));
         succeeded.extend(record.succeeded.map(|time| (name.clone(), time as f64)));

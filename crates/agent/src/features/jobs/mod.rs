@@ -62,7 +62,7 @@ pub(crate) enum Input<'a> {
 /// The jobs that this host has, and those for which it still has something to do.
 #[derive(Debug)]
 pub(crate) struct Jobs {
-    jobs: BTreeMap<String, Job>,
+    by_name: BTreeMap<String, Job>,
     stage: Stage,
     is_in_service: bool,
     scan: Scan,
@@ -76,7 +76,7 @@ enum Stage {
     Stopping,
 }
 
-/// One read of all records after the start. A job may have been removed from this host while its agent was stopped.
+/// One read of all records after the start, with a quorum. A job may have been removed from this host while its agent was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scan {
     AwaitsStore,
@@ -102,7 +102,7 @@ pub(crate) struct Report<'a>(&'a Jobs);
 impl Jobs {
     pub(crate) fn new(seed: [u8; 32]) -> Jobs {
         Jobs {
-            jobs: BTreeMap::new(),
+            by_name: BTreeMap::new(),
             stage: Stage::Starting,
             is_in_service: false,
             scan: Scan::AwaitsStore,
@@ -125,10 +125,10 @@ impl Jobs {
             Input::Stop if self.stage == Stage::Starting => {}
             Input::Stop => self.stage = Stage::Stopping,
             Input::Tick => self.on_tick(cx),
-            Input::VotersChanged => self.jobs.values_mut().for_each(Job::wake),
+            Input::VotersChanged => self.by_name.values_mut().for_each(Job::wake),
             Input::InService(is_in_service) => {
                 self.is_in_service = is_in_service;
-                self.jobs.values_mut().for_each(Job::wake);
+                self.by_name.values_mut().for_each(Job::wake);
             }
             Input::Guard(client, JobReport { name, report }) => {
                 if let Ok(report) = serde_json::from_slice::<RunReport>(&report)
@@ -138,21 +138,23 @@ impl Jobs {
                 }
             }
             Input::GuardExited(id, status) => {
-                self.jobs.values_mut().for_each(|job| job.on_guard_exited(id, status, cx));
+                self.by_name.values_mut().for_each(|job| job.on_guard_exited(id, status, cx));
             }
-            Input::Disconnected(conn) => self.jobs.values_mut().for_each(|job| job.on_disconnected(conn, cx)),
+            Input::Disconnected(conn) => {
+                self.by_name.values_mut().for_each(|job| job.on_disconnected(conn, cx))
+            }
             Input::Run(client, name) if !is_name(name) || cx.voters.managed().is_none() => {
                 cx.respond(client, Response::Done(Err(request::unknown(&name.to_string()))));
             }
             Input::Run(client, name) => self.job(&name.to_string(), cx).on_operator(client, cx),
             Input::Stored(name, number, outcome) => {
-                if let Some(job) = self.jobs.get_mut(name) {
+                if let Some(job) = self.by_name.get_mut(name) {
                     job.on_stored(number, &outcome, cx);
                 }
             }
             Input::Scanned(outcome) => self.on_scanned(&outcome, cx),
             Input::ZoneFile(id, result) => {
-                self.jobs.values_mut().for_each(|job| job.on_zone_file(id, result, cx))
+                self.by_name.values_mut().for_each(|job| job.on_zone_file(id, result, cx));
             }
         }
     }
@@ -162,11 +164,11 @@ impl Jobs {
             return None;
         }
         let scan = if let Scan::RetriesAt(at) = self.scan { Some(at) } else { None };
-        self.jobs.values().filter_map(Job::deadline).chain(scan).min()
+        self.by_name.values().filter_map(Job::deadline).chain(scan).min()
     }
 
     fn job(&mut self, name: &str, cx: &Cx<'_>) -> &mut Job {
-        self.jobs.entry(name.to_owned()).or_insert_with(|| Job::new(name, cx.clock.now))
+        self.by_name.entry(name.to_owned()).or_insert_with(|| Job::new(name, cx.clock.now))
     }
 
     fn configure(&mut self, cx: &Cx<'_>) {
@@ -174,7 +176,7 @@ impl Jobs {
         for rule in rules {
             self.job(&rule.name, cx);
         }
-        for (name, job) in &mut self.jobs {
+        for (name, job) in &mut self.by_name {
             job.configure(rules.iter().find(|rule| rule.name == *name), cx.clock.now);
         }
     }
@@ -192,12 +194,12 @@ impl Jobs {
         };
         if is_scan_due {
             self.scan = Scan::Asked;
-            let ask = KvAsk::of_files(Scope::Tree(KEY_PREFIX.into()), None);
+            let ask = KvAsk::of_ciphertext(Scope::Tree(KEY_PREFIX.into()));
             cx.emit(Effect::AskStore(KvClient::Jobs(JobsClient::Scan), Some(ask)));
         }
 
         let takes_runs = self.stage == Stage::Running && self.is_in_service;
-        self.jobs.retain(|_, job| job.on_tick(takes_runs, &mut self.rng, cx));
+        self.by_name.retain(|_, job| job.on_tick(takes_runs, &mut self.rng, cx));
     }
 
     fn on_scanned(&mut self, outcome: &kv::Outcome, cx: &Cx<'_>) {
@@ -219,11 +221,11 @@ impl Jobs {
 impl<'a> Report<'a> {
     /// The records that this host knows, each after the name of its job.
     pub(crate) fn records(self) -> impl Iterator<Item = (&'a str, &'a Record)> {
-        self.0.jobs.iter().filter_map(|(name, job)| Some((name.as_str(), job.own_record()?)))
+        self.0.by_name.iter().filter_map(|(name, job)| Some((name.as_str(), job.own_record()?)))
     }
 
     pub(crate) fn obstacles(self, cx: &Cx<'_>) -> Vec<(&'a str, Obstacle<'a>)> {
-        self.0.jobs.iter().filter_map(|(name, job)| Some((name.as_str(), job.obstacle(cx)?))).collect()
+        self.0.by_name.iter().filter_map(|(name, job)| Some((name.as_str(), job.obstacle(cx)?))).collect()
     }
 }
 

@@ -49,7 +49,7 @@ impl Request {
                 return self.refuse(&format!("{name} is already running on {host}"), cx);
             }
             self.stage = Stage::Placed { previous: newest.map(|run| run.lease) };
-            record.is_requested = true;
+            record.requested = Some(cx.clock.unix_seconds);
             return true;
         };
 
@@ -60,16 +60,22 @@ impl Request {
             return false;
         }
 
-        let is_waiting = cx.clock.now < self.until;
-        if !is_waiting && !record.is_requested {
-            let why = format!(
-                "no host has taken {name}, and nothing was started: its hosts are out of service or down, or a lock has its name; \
-                 see 'villein status' and 'villein duties {name}'"
-            );
-            return self.refuse(&why, cx);
+        if cx.clock.now < self.until {
+            // The first write may have lost against another one.
+            if !record.is_requested(cx.clock.unix_seconds) {
+                record.requested = Some(cx.clock.unix_seconds);
+            }
+            return true;
         }
-        record.is_requested = is_waiting;
-        true
+        if record.requested.take().is_some() {
+            return true;
+        }
+
+        let why = format!(
+            "no host has taken {name}, and nothing was started: its hosts are out of service or down, or a lock has its name; \
+             see 'villein status' and 'villein duties {name}'"
+        );
+        self.refuse(&why, cx)
     }
 
     pub(super) fn fail(&self, error: Error, cx: &mut Cx<'_>) {

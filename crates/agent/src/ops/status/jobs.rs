@@ -3,10 +3,11 @@
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{JobsClient, KvAsk, KvClient, RequestId, Response};
+use crate::problems::jobs::trouble;
 use crate::problems::reports::gathered::Gathered;
 use villein_core::store::kv::{Found, Outcome, Scope};
 use villein_model::account::Account;
-use villein_model::jobs::{self, KEY_PREFIX, Record, is_alive, job_status};
+use villein_model::jobs::{self, KEY_PREFIX, Record, job_status};
 use villein_model::kv::describe;
 use villein_model::service::job::Job;
 use villein_model::status_items::item;
@@ -44,9 +45,10 @@ pub(super) fn current_records(found: &Found) -> Vec<(String, Record)> {
 /// All jobs, with their lines. Those that are not healthy come first, because a summary shows only the beginning of a list.
 pub(super) fn all(gathered: Option<&Gathered>, cx: &Cx<'_>) -> (Vec<JobStatus>, Vec<StatusItem>) {
     let mut all = Vec::new();
-    if let Some(survey) = gathered.filter(|_| cx.stale.is_none()) {
-        for (name, record) in survey.jobs.iter().flatten() {
-            let job = of_record(name, record, survey.window.0, cx);
+    if let Some(records) = gathered.and_then(|gathered| gathered.jobs.as_ref()).filter(|_| cx.stale.is_none())
+    {
+        for (name, record) in &records.by_name {
+            let job = of_record(name, record, records.asked, cx);
             let line = item(name.as_str(), summary(&job));
             all.push((job, line));
         }
@@ -62,9 +64,7 @@ pub(super) fn all(gathered: Option<&Gathered>, cx: &Cx<'_>) -> (Vec<JobStatus>, 
 }
 
 fn of_record(name: &str, record: &Record, now: i64, cx: &Cx<'_>) -> JobStatus {
-    // An agent without its cluster cannot tell which hosts are down.
-    let trouble = record.trouble(now, |host| cx.stale.is_some() || is_alive(host, cx.node));
-    job_status(name, record, trouble, now)
+    job_status(name, record, trouble(record, now, cx), now)
 }
 
 fn summary(job: &JobStatus) -> String {

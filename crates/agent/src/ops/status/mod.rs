@@ -32,7 +32,7 @@ use crate::ops::why::{Question, Why};
 use crate::problems::causes::assessment::Assessment;
 use crate::problems::cluster::outages::{self, ReportedOutages, Witnesses};
 use crate::problems::host::{files, mounts};
-use crate::problems::reports::gathered::{self, Gathered};
+use crate::problems::reports::gathered::{self, Gathered, JobRecords};
 use crate::problems::reports::own::{self, can_report};
 use crate::problems::{cluster, connectivity};
 use crate::view::View;
@@ -45,7 +45,6 @@ use villein_core::store::kv;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::account::Account;
-use villein_model::jobs::Record;
 use villein_model::out_of_service;
 use villein_model::peer::{HostReport, PeerMessage, trailer};
 use villein_model::presence::Presence;
@@ -68,6 +67,8 @@ pub(crate) struct StatusCollector {
     voters: Vec<Text>,
     early_round: Instant,
     round: Option<Round>,
+    /// The newest records of jobs that the store has sent.
+    jobs: Option<Arc<JobRecords>>,
     /// Requests about single members, by the number of their fan-out.
     members: BTreeMap<u64, (RequestId, Question)>,
     /// The last overview, with the second and the version of the members and their floating addresses for which it was made.
@@ -83,9 +84,8 @@ struct Round {
     /// Whether the store's leader has been asked, and has not answered yet; and its answer.
     awaits_store: bool,
     voters: Option<Box<Voters>>,
-    /// Until when the records of jobs are awaited; and those records.
+    /// Until when the records of jobs are awaited.
     awaits_jobs_until: Option<Instant>,
-    jobs: Option<Vec<(String, Record)>>,
 }
 
 #[derive(Debug)]
@@ -203,18 +203,12 @@ impl StatusCollector {
             let awaits_store = cx.voters.managed().is_some();
             if awaits_store {
                 cx.emit(Effect::InspectStore);
-                jobs::read_records(JobsClient::Status, Account::Templates, cx);
+                jobs::read_records(JobsClient::Status(cx.clock.unix_seconds), Account::Templates, cx);
             }
             let stage = Stage::Reports(cx.clock.unix_seconds, listing);
             let awaits_jobs_until = awaits_store.then(|| cx.clock.now + JOBS_WAIT);
-            self.round = Some(Round {
-                stage,
-                waiting: Vec::new(),
-                awaits_store,
-                voters: None,
-                awaits_jobs_until,
-                jobs: None,
-            });
+            self.round =
+                Some(Round { stage, waiting: Vec::new(), awaits_store, voters: None, awaits_jobs_until });
         }
         self.round.as_mut().map(|round| &mut round.waiting)
     }
@@ -267,14 +261,17 @@ impl StatusCollector {
     /// Takes the records of jobs.
     pub(crate) fn on_jobs(
         &mut self,
+        asked: i64,
         outcome: &kv::Outcome,
         doctor: &mut Doctor,
         view: View<'_>,
         cx: &mut Cx<'_>,
     ) {
+        if let Ok(found) = outcome {
+            self.jobs = Some(Arc::new(JobRecords { asked, by_name: jobs::current_records(found) }));
+        }
         if let Some(round) = &mut self.round {
             round.awaits_jobs_until = None;
-            round.jobs = outcome.as_deref().ok().map(jobs::current_records);
         }
         self.finish(doctor, view, cx);
     }
@@ -284,12 +281,11 @@ impl StatusCollector {
         let is_over = |round: &mut Round| {
             matches!(round.stage, Stage::Store(_)) && !round.awaits_store && round.awaits_jobs_until.is_none()
         };
-        let Some(Round { stage: Stage::Store(gathered), waiting, voters, jobs, .. }) =
-            self.round.take_if(is_over)
+        let Some(Round { stage: Stage::Store(gathered), waiting, voters, .. }) = self.round.take_if(is_over)
         else {
             return;
         };
-        let gathered = Gathered { voters, jobs, ..*gathered };
+        let gathered = Gathered { voters, jobs: self.jobs.clone(), ..*gathered };
         self.early_round = self.asked + cx.clock.now.since(self.asked) * 2;
         self.next_round = self.early_round.max(self.asked + STATUS_PAUSE);
         self.gathered = Some(gathered);
@@ -423,7 +419,7 @@ impl Part for StatusCollector {
         match input {
             Input::Reload => self.forget_overview(),
             Input::Tick if self.deadline().is_some_and(|due| due <= cx.clock.now) => {
-                self.continue_round(doctor, view, cx)
+                self.continue_round(doctor, view, cx);
             }
             Input::Call(call, news) => Self::on_call(call, news, view, cx),
             Input::Answers(number, answers) => self.on_answers(number, answers, doctor, view, cx),

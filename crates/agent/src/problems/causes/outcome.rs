@@ -154,13 +154,13 @@ fn end_of_job(name: &str, gathered: &Gathered, cx: &Cx<'_>) -> Option<End> {
     if jobs::has_succeeded(name, cx) {
         return Some(End::Repaired);
     }
-    let Some(records) = &gathered.jobs else {
-        // The store has not answered, unless there is none.
+    let Some(records) = gathered.jobs.as_ref().filter(|records| records.asked == gathered.window.0) else {
+        // The store has not answered in this round, unless there is none.
         return cx.voters.managed().is_none().then_some(End::Unobservable);
     };
 
     // The host of a lost run may have returned, and has not recorded the loss yet.
-    match records.iter().find(|(job, _)| job == name) {
+    match records.by_name.iter().find(|(job, _)| job == name) {
         Some((_, record)) if record.running().is_some() => None,
         found => Some(repaired_if(found.is_some())),
     }

@@ -1,6 +1,7 @@
 //! The reports of all other agents, as of one round of questions.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::cx::Cx;
 use crate::cx::fanout::NoAnswer;
@@ -24,8 +25,16 @@ pub(crate) struct Gathered {
     pub(crate) outages: ReportedOutages,
     /// What the question to the store's leader has shown.
     pub(crate) voters: Option<Box<Voters>>,
-    /// The jobs that Villein starts, by name; `None` if the store has not answered.
-    pub(crate) jobs: Option<Vec<(String, Record)>>,
+    /// The last answer of the store, which may be from an earlier round. A slow store must not hide a failed run.
+    pub(crate) jobs: Option<Arc<JobRecords>>,
+}
+
+/// The jobs that Villein starts.
+#[derive(Debug)]
+pub(crate) struct JobRecords {
+    /// The time of day at which they were requested. They are judged as of then, so that old ones miss no run.
+    pub(crate) asked: i64,
+    pub(crate) by_name: Vec<(String, Record)>,
 }
 
 /// This host and those that have answered, by their releases, the oldest first.
