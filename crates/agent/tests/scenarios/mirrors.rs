@@ -38,7 +38,9 @@ fn load_balancer(reload: &str) -> Value {
 impl Site {
     fn new(keys: Value, names: &[&str]) -> Site {
         let mut site = Site { cluster: initialized(&[json!({}), keys.clone()]), keys, at: 1 };
-        names.iter().for_each(|name| site.put(name, "v1"));
+        for name in names {
+            site.put(name, "v1");
+        }
         site.pass(6);
         site.take_commands();
         site
@@ -196,7 +198,9 @@ fn empty_prefix_has_a_directory_removes_nothing_and_is_reported() {
 fn value_that_fails_its_check_keeps_its_file_and_is_tried_again() {
     let mut site = Site::new(load_balancer("reload"), &["a"]);
     site.set_failing(&["check /sites/.a.villein-new", "check /sites/.b.villein-new"]);
-    ["a", "b", "c"].iter().for_each(|name| site.put(name, "v2"));
+    for name in ["a", "b", "c"] {
+        site.put(name, "v2");
+    }
     assert_has(&site.codes(), "file-invalid-value");
     assert_eq!((&*site.files(), &*site.listing()), ("a=v1 c=v2", "/sites/a /sites/c"));
     assert_has(&problems(&mut site.cluster, site.at), "the key 'tls/b' is not written: check: exit status 1");

@@ -93,7 +93,7 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
         fetch_values(&mut client, &mut extras, |extras| drop(extras.render(&form, &chosen, &me, None)))?;
     }
     addresses::fetch(&mut extras, &chosen, &stats, &me, |extras| {
-        drop(extras.render(&form, &chosen, &me, None))
+        drop(extras.render(&form, &chosen, &me, None));
     });
     let make = |now: Option<&[u8]>| {
         let contents = extras.render(&form, &chosen, &me, now)?;

@@ -62,13 +62,13 @@ impl<'a> Batch<'a> {
         let mut by_service = BTreeMap::<ServiceName, (drain::Outcome, Duration)>::new();
         for (order, change, drain, barrier) in begun {
             let service = catalog.as_ref().and_then(|catalog| drained_service(order, catalog));
-            let (outcome, waited) = match service.as_ref().and_then(|service| by_service.get(service)) {
-                Some(shared) => shared.clone(),
-                None => {
+            let (outcome, waited) =
+                if let Some(shared) = service.as_ref().and_then(|service| by_service.get(service)) {
+                    shared.clone()
+                } else {
                     let _guard = while_waiting(order);
                     wait(client, drain, barrier)?
-                }
-            };
+                };
             if let Some(service) = service {
                 by_service.insert(service, (without_warnings(&outcome), waited));
             }

@@ -140,7 +140,9 @@ pub fn drain_all<T>(
         unconfirmed.extend(report(one, &others, agent, out)?);
     }
     if let Some(refusal) = refusal {
-        unconfirmed.iter().for_each(|text| warn(text));
+        for text in unconfirmed.iter().map(String::as_str) {
+            warn(text);
+        }
         return Err(refusal);
     }
     Ok(unconfirmed)

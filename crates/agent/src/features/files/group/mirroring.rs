@@ -149,7 +149,7 @@ impl Group {
         let names = listings::names(&directories);
 
         for file in self.files.iter_mut().filter(|file| file.is_from_template()) {
-            file.listed.given = names.clone();
+            file.listed.given.clone_from(&names);
             if file.lags_behind_mirrors() {
                 file.outdate();
             }
