@@ -251,6 +251,10 @@ fn of_services(file: &File) -> Option<Flaw> {
             "remove the 'protocol' setting",
         ));
     }
+    // The catalog carries what the tag cannot. If the cluster has members without a catalog, `status` says what they miss.
+    if crate::values::native(file).ok()? {
+        return None;
+    }
     let excess = tags::excess(&crate::values::tags(file).ok()?, &services, 5);
     (excess > 0).then(|| {
         Flaw::new(
