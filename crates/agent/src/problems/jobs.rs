@@ -4,7 +4,7 @@ use crate::cx::Cx;
 use crate::features::jobs::Obstacle;
 use crate::problems::reports::gathered::Gathered;
 use crate::view::View;
-use villein_model::jobs::{Record, Trouble, is_alive};
+use villein_model::jobs::{Fault, Record, is_alive};
 use villein_model::kv::describe;
 use villein_model::problem::{Code, Problem};
 use villein_model::remedy;
@@ -13,18 +13,17 @@ pub(super) fn of_cluster(survey: &Gathered, cx: &Cx<'_>) -> Vec<Problem> {
     let Some(records) = &survey.jobs else { return Vec::new() };
     let mut problems = Vec::new();
     for (name, record) in &records.by_name {
-        problems
-            .extend(trouble(record, records.asked, cx).map(|trouble| trouble.problem(name, records.asked)));
+        problems.extend(fault(record, records.asked, cx).map(|fault| fault.problem(name, records.asked)));
     }
     problems
 }
 
 /// What is wrong with a job at this time of day, as far as this agent can tell.
-pub(crate) fn trouble<'a>(record: &'a Record, now: i64, cx: &Cx<'_>) -> Option<Trouble<'a>> {
+pub(crate) fn fault<'a>(record: &'a Record, now: i64, cx: &Cx<'_>) -> Option<Fault<'a>> {
     // An agent that reaches no other host may itself be the one that is partitioned, so it takes no run for lost.
     // In a pair, the failure of the other host is believed.
     let sees_failures = cx.stale.is_none() && (cx.node.others_live() || cx.node.stats().members <= 2);
-    record.trouble(now, |host| !sees_failures || is_alive(host, cx.node))
+    record.fault(now, |host| !sees_failures || is_alive(host, cx.node))
 }
 
 pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {

@@ -3,18 +3,18 @@
 //! Work that Villein does not start is watched by a service instead: see [`service::job`](crate::service::job).
 
 mod claims;
+mod fault;
 mod record;
 mod schedule;
 mod status;
-mod trouble;
 
 #[cfg(test)]
 mod tests;
 
+pub use self::fault::Fault;
 pub use self::record::{Outcome, Plan, Record, Run};
 pub use self::schedule::{Schedule, Zone, zone_file};
 pub use self::status::{is_alive, job_json, job_status, run_json, run_status};
-pub use self::trouble::Trouble;
 
 use villein_core::store::kv::Found;
 use villein_core::text::Text;
@@ -52,7 +52,7 @@ pub fn exercise(bytes: &[u8]) {
 
     let mut record = Record::decode(bytes).unwrap_or_default();
     let plan = Plan { host: "a", schedule: &schedule, zone: &zone, since: NOW - 86_400 };
-    job_json(&job_status("a", &record, record.trouble(NOW, |_| false), NOW));
+    job_json(&job_status("a", &record, record.fault(NOW, |_| false), NOW));
     record.keep(plan, NOW);
     if record.claim(plan, 1, NOW) {
         assert!(!record.is_due(plan, NOW), "a claim ends what was due");

@@ -1,7 +1,7 @@
 //! A job as clients get it.
 
+use super::fault::Fault;
 use super::record::{Outcome, Record, Run};
-use super::trouble::Trouble;
 use crate::presence::Presence;
 use crate::text::gojson::text;
 use crate::text::time::time;
@@ -15,13 +15,13 @@ pub fn is_alive(host: &str, node: &Node) -> bool {
     Presence::of(host.as_bytes(), node).is_alive()
 }
 
-/// `trouble` is that of the record at the time `now`.
-pub fn job_status(name: &str, record: &Record, trouble: Option<Trouble<'_>>, now: i64) -> JobStatus {
+/// `fault` is that of the record at the time `now`.
+pub fn job_status(name: &str, record: &Record, fault: Option<Fault<'_>>, now: i64) -> JobStatus {
     let mut runs = Vec::new();
     for run in &record.runs {
         // A host that is down cannot record that it has lost its run.
-        let outcome = match trouble {
-            Some(Trouble::Ended(ended, outcome)) if ended == run => Some(outcome),
+        let outcome = match fault {
+            Some(Fault::Ended(ended, outcome)) if ended == run => Some(outcome),
             _ => run.outcome,
         };
         runs.push(run_status(run, outcome));
@@ -29,13 +29,13 @@ pub fn job_status(name: &str, record: &Record, trouble: Option<Trouble<'_>>, now
 
     JobStatus {
         name: name.into(),
-        health: trouble.map_or("healthy", Trouble::health).into(),
+        health: fault.map_or("healthy", Fault::health).into(),
         hosts: Vec::new(),
         schedule: record.schedule.as_str().into(),
         zone: record.zone.as_str().into(),
         next: record.next.unwrap_or(0),
         runs,
-        problem: trouble.map_or_default(|trouble| trouble.problem(name, now).text().into()),
+        problem: fault.map_or_default(|fault| fault.problem(name, now).text().into()),
     }
 }
 

@@ -55,7 +55,7 @@ impl Host {
 }
 
 fn reported(record: &Record, now: i64) -> Option<String> {
-    Some(record.trouble(now, |host| host != "dead")?.problem("backup", now).sentence())
+    Some(record.fault(now, |host| host != "dead")?.problem("backup", now).sentence())
 }
 
 #[test]

@@ -326,8 +326,8 @@ fn of_jobs(page: &mut Page, view: View<'_>, cx: &Cx<'_>) {
     for (job, record) in view.features.jobs.report().records() {
         // Prometheus gives each target a label `job`.
         let name = label("job_name", job);
-        let trouble = jobs::trouble(record, cx.clock.unix_seconds, cx);
-        healthy.push((name.clone(), f64::from(trouble.is_none())));
+        let fault = jobs::fault(record, cx.clock.unix_seconds, cx);
+        healthy.push((name.clone(), f64::from(fault.is_none())));
         running.push((name.clone(), f64::from(record.running().is_some())));
         succeeded.extend(record.succeeded.map(|time| (name.clone(), time as f64)));
         next.extend(record.next.map(|time| (name, time as f64)));

@@ -141,7 +141,7 @@ impl Jobs {
                 self.by_name.values_mut().for_each(|job| job.on_guard_exited(id, status, cx));
             }
             Input::Disconnected(conn) => {
-                self.by_name.values_mut().for_each(|job| job.on_disconnected(conn, cx))
+                self.by_name.values_mut().for_each(|job| job.on_disconnected(conn, cx));
             }
             Input::Run(client, name) if !is_name(name) || cx.voters.managed().is_none() => {
                 cx.respond(client, Response::Done(Err(request::unknown(&name.to_string()))));

@@ -3,7 +3,7 @@
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{JobsClient, KvAsk, KvClient, RequestId, Response};
-use crate::problems::jobs::trouble;
+use crate::problems::jobs::fault;
 use crate::problems::reports::gathered::Gathered;
 use villein_core::store::kv::{Found, Outcome, Scope};
 use villein_model::account::Account;
@@ -64,7 +64,7 @@ pub(super) fn all(gathered: Option<&Gathered>, cx: &Cx<'_>) -> (Vec<JobStatus>, 
 }
 
 fn of_record(name: &str, record: &Record, now: i64, cx: &Cx<'_>) -> JobStatus {
-    job_status(name, record, trouble(record, now, cx), now)
+    job_status(name, record, fault(record, now, cx), now)
 }
 
 fn summary(job: &JobStatus) -> String {
