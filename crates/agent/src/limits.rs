@@ -237,7 +237,7 @@ pub const DNS_WINDOW_BYTES: usize = 64 << 10;
 /// slowly.
 pub const DNS_INDEX_AGE: Duration = Duration::from_secs(10);
 
-/// Small packets that each end of a test sends, and the pause between them. If a fifth of all packets gets lost, fewer than
+/// Small packets that each end of a test sends. If a fifth of all packets gets lost, fewer than
 /// `EXAM_LOST` of these do so once in a hundred tests. They are sent within `EXAM_ANSWER`.
 pub(crate) const EXAM_PACKETS: u32 = 40;
 

@@ -243,9 +243,9 @@ impl Client {
         self.call(&Request::Respond(respond))
     }
 
-    /// Runs the agent's diagnostics, which takes a few seconds.
+    /// Runs the agent's diagnostics. That takes a few seconds if the network has a fault.
     pub fn doctor(&mut self, nodes: Vec<Text>) -> Result<Vec<Finding>, RpcError> {
-        self.call(&Request::Doctor(Doctor { nodes }))
+        self.call(&Request::Doctor(Doctor { nodes, ..Doctor::default() }))
     }
 
     /// A member's failure history, collected from several agents.

@@ -329,6 +329,9 @@ records! {
     pub struct Doctor {
         /// Names of the members to test; an empty list means all.
         pub nodes: Vec<Text> = "Nodes",
+        /// Whether it is enough to know that nothing is blocked. The agent then asks no host for its problems, and need
+        /// not count lost packets. `audit` ignores it.
+        pub only_reachability: bool = "OnlyReachability" unless false,
     }
 
     /// Body of `lock`. Records with the `Seq` of the request report the state of the lease, and `stop` releases it. If

@@ -18,6 +18,7 @@ use villein_core::text::Text;
 use villein_core::time::Instant;
 use villein_model::drain::{Drain, DrainReason};
 use villein_model::io::Conn;
+use villein_model::peer::ExamKind;
 use villein_rpc::Request as Body;
 use villein_rpc::drain::AwaitDrain;
 use villein_rpc::request::Lock;
@@ -80,7 +81,8 @@ impl Agent {
                 self.parts.status.on_status(id, &body, &mut self.parts.why, view!(self), cx);
             }),
             Body::Doctor(body) => with_cx!(self, out, |cx| {
-                let request = Examination { client: id, names: body.nodes, may_change };
+                let kind = if body.only_reachability { ExamKind::Reachability } else { ExamKind::Fast };
+                let request = Examination { client: id, names: body.nodes, kind, may_change };
                 self.parts.status.on_doctor(request, &mut self.parts.doctor, view!(self), cx);
             }),
             Body::Audit(body) => self.audit(id, body.nodes, out),

@@ -38,6 +38,7 @@ mod migration;
 mod mirrors;
 mod mounted_files;
 mod mysql;
+mod network_tests;
 mod partitions;
 mod permissions;
 mod released;

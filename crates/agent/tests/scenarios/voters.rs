@@ -336,7 +336,7 @@ fn doctor_reports_that_a_rotation_is_due_also_after_a_restart() {
 fn test_of_a_firewalled_host_does_not_spread_to_those_that_relay_it() {
     let cluster = &mut cluster(&vec![json!({}); 6]);
     cluster.hosts[5].is_firewalled = true;
-    let request = Request::Doctor(Doctor { nodes: vec!["n6".into()] });
+    let request = Request::Doctor(Doctor { nodes: vec!["n6".into()], ..Doctor::default() });
     ask_on::<Vec<Finding>>(cluster, (0, CLIENT), &request).expect("all may ask");
     cluster.pass(seconds(20));
     assert_eq!((1..5).find(|at| cluster.log_since(*at, 0).contains("Remedy")), None);
@@ -361,7 +361,7 @@ fn doctor_takes_a_late_answer_for_no_firewall() {
     let cluster = &mut cluster(&vec![json!({}); 4]);
     let slow = cluster.id(3);
     cluster.freeze(slow, Duration::from_millis(800));
-    let request = Request::Doctor(Doctor { nodes: vec!["n4".into()] });
+    let request = Request::Doctor(Doctor { nodes: vec!["n4".into()], ..Doctor::default() });
     let findings: Vec<Finding> = ask_on(cluster, (0, CLIENT), &request).expect("all may ask");
     assert!(findings.iter().all(|finding| finding.weight == "note"), "{findings:?}");
 }

@@ -23,7 +23,8 @@ use villein_rpc::{Client, Request, RpcError, Text};
 /// Longest wait for the next agent, which may itself wait for the network or for a replica.
 const RESTART_TIMEOUT: Duration = Duration::from_mins(1);
 
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// An agent restarts within some tens of milliseconds, and a refused connection costs little.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 const JOINING: &str = "Error joining the cluster";
 

@@ -7,8 +7,9 @@ use crate::args::RpcArgs;
 use std::net::{IpAddr, SocketAddr};
 use villein_client::{connect_quietly, warn};
 use villein_model::text::escape;
+use villein_rpc::request::Doctor;
 use villein_rpc::response::{Finding, Member};
-use villein_rpc::{AgentKind, Text};
+use villein_rpc::{AgentKind, Request, Text};
 
 /// A firewall shows with a few members, and `villein doctor` tests the others.
 const TESTED_MAX: usize = 3;
@@ -75,8 +76,9 @@ fn test(rpc: &RpcArgs, addresses: &[Text]) -> Option<(u16, Vec<Finding>)> {
     members.truncate(TESTED_MAX);
 
     let port = members.first()?.port;
-    let names = members.into_iter().map(|member| member.name).collect();
-    let mut findings = client.doctor(names).ok()?;
+    let nodes = members.into_iter().map(|member| member.name).collect();
+    let request = Request::Doctor(Doctor { nodes, only_reachability: true });
+    let mut findings: Vec<Finding> = client.call(&request).ok()?;
     findings.retain(|finding| BLOCKED.iter().any(|code| finding.code == *code));
     Some((port, findings))
 }

@@ -270,6 +270,18 @@ pub struct Examine<'a> {
     pub test: u64,
 }
 
+/// How a test is run. It follows [`PeerMessage::Examine`] as a [`trailer`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ExamKind {
+    /// Counts lost packets, at a pace that suits a slow link even if many members are tested at once.
+    #[default]
+    Slow,
+    /// Counts lost packets while an operator waits.
+    Fast,
+    /// Finds only what is blocked. The pace is slow, but the first packets that arrive are enough.
+    Reachability,
+}
+
 /// Test results of the other agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Examined {

@@ -1,7 +1,7 @@
 //! The bytes that follow a [`PeerMessage`]. Releases that do not know a trailer, or its later parts, ignore them. So a trailer
 //! can only hold what is safe to ignore, and a new part goes last.
 
-use super::{HostReport, PeerMessage, ReleasedReport};
+use super::{ExamKind, HostReport, PeerMessage, ReleasedReport};
 use crate::alerts::{Details, Exchange, News};
 use crate::elections::ElectionView;
 use crate::limits::{ACCEPTED_WARNINGS, PROBLEM_TEXT, REPORT_PROBLEMS};
@@ -93,6 +93,15 @@ pub fn with_reports_start(claimed: &PeerMessage<'_>, reports_start: bool) -> Box
 
 pub fn reports_start(claimed: &[u8]) -> bool {
     split(claimed).and_then(|(_, mut parts)| parts.read()) == Some(true)
+}
+
+/// Encodes [`PeerMessage::Examine`], with the kind of the test.
+pub fn with_exam_kind(question: &PeerMessage<'_>, kind: ExamKind) -> Box<[u8]> {
+    join(question, Some(&kind))
+}
+
+pub fn exam_kind(question: &[u8]) -> ExamKind {
+    split(question).and_then(|(_, mut parts)| parts.read()).unwrap_or_default()
 }
 
 pub fn with_drain_scope(question: &PeerMessage<'_>, scope: &DrainScope) -> Box<[u8]> {

@@ -92,7 +92,7 @@ fn messages_of_0_6_decode_and_are_sent_unchanged() {
 
 #[test]
 fn messages_of_0_7_decode_and_are_sent_unchanged() {
-    let audit = Request::Audit(Doctor { nodes: vec!["b".into()] });
+    let audit = Request::Audit(Doctor { nodes: vec!["b".into()], ..Doctor::default() });
     let lines = [
         vec![request_line(&Request::Config), config_line(), request_line(&audit)],
         problem_lines(),

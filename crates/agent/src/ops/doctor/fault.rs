@@ -11,7 +11,7 @@ use villein_model::remedy::{self, Remedy};
 
 /// Fewest lost packets that are reported. If one packet in a hundred gets lost, which does no harm, so many of a test do so once in a
 /// hundred tests.
-const EXAM_LOST: u8 = 3;
+pub(super) const EXAM_LOST: u8 = 3;
 
 /// Something that is wrong between this host and another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +86,10 @@ impl Fault {
             Kind::Address { .. } => Code::NetworkWrongAddress,
             Kind::Clock(_) => Code::ClockSkew,
         }
+    }
+
+    pub(super) fn is_of_network(&self) -> bool {
+        !matches!(self.kind, Kind::Clock(_))
     }
 
     /// Whether both are of the same kind, so that they can have one cause.

@@ -15,6 +15,7 @@ mod problems;
 mod settings;
 mod watch;
 
+use self::fault::Fault;
 use self::probe::{Test, Visit};
 use self::problems::{Diagnosis, Hosts, Rank};
 use self::watch::Watch;
@@ -32,7 +33,7 @@ use villein_core::note::Note;
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
-use villein_model::peer::{Examine, Got, PeerMessage};
+use villein_model::peer::{ExamKind, Examine, Got, PeerMessage, trailer};
 use villein_model::presence::Presence;
 use villein_model::problem::{Acceptance, Causes, Code, Placed, folded, kind};
 use villein_model::remedy;
@@ -43,6 +44,9 @@ const EXAMS: usize = 256;
 
 /// Members that one 'doctor' tests. A fault of the network is seen with a few of them.
 const EXAM_MEMBERS: usize = 64;
+
+/// Fast tests that a link of 4 Mbit/s carries at once. More of them may cause the very loss that they look for.
+const FAST_EXAMS: usize = 4;
 
 /// Time for which packets of a test are remembered whose question has not come.
 const EXAM_MEMORY: Duration = Duration::from_secs(10);
@@ -59,7 +63,7 @@ pub(crate) struct Doctor {
     tests: BTreeMap<u64, Test>,
     /// Tests of other agents, by their number.
     visits: BTreeMap<u64, Visit>,
-    /// Packets that have arrived, by the number of their test. They may come before the question.
+    /// Packets of other agents' tests that have arrived, by the number of the test. They may come before the question.
     got: BTreeMap<u64, (Instant, Got)>,
     /// Questions that are passed on: the call to the node that is asked, and the call of the node that asks.
     passed: BTreeMap<StreamId, StreamId>,
@@ -72,6 +76,7 @@ pub(crate) struct Examination {
     pub(crate) client: RequestId,
     /// Members to test; empty for all.
     pub(crate) names: Vec<Text>,
+    pub(crate) kind: ExamKind,
     /// Whether the client has the right to change, and so may see commands of the configuration.
     pub(crate) may_change: bool,
 }
@@ -116,7 +121,7 @@ impl Doctor {
     /// problems of the status, in which the hosts `reported` have had their say.
     pub(crate) fn begin(
         &mut self,
-        Examination { client, names, may_change }: &Examination,
+        Examination { client, names, kind, may_change }: &Examination,
         known: Vec<Placed>,
         reported: Vec<Text>,
         accepted: Vec<Acceptance>,
@@ -166,8 +171,7 @@ impl Doctor {
                 findings.push(problems::untested(&member, cx));
                 continue;
             }
-            let number = self.rng.u64();
-            self.tests.insert(number, Test::begin(round, number, &member, cx));
+            self.begin_test(round, &member, *kind, cx);
             left += 1;
         }
         self.rounds.insert(
@@ -183,13 +187,18 @@ impl Doctor {
         self.answer(round, cx);
     }
 
+    fn begin_test(&mut self, round: u64, member: &Member, kind: ExamKind, cx: &mut Cx<'_>) {
+        let number = self.rng.u64();
+        self.tests.insert(number, Test::begin(round, number, member, kind, cx));
+    }
+
     /// Tests a member for the log.
     fn test_for_log(&mut self, member: &Member, cx: &mut Cx<'_>) {
         if self.tests.len() >= EXAMS {
             return;
         }
-        let (round, number) = (self.rng.u64(), self.rng.u64());
-        self.tests.insert(number, Test::begin(round, number, member, cx));
+        let round = self.rng.u64();
+        self.begin_test(round, member, ExamKind::Slow, cx);
         let asker = Requester::Log(member.name.clone());
         self.rounds
             .insert(round, Round { asker, findings: Vec::new(), hosts: Hosts::default(), tests: 1, left: 1 });
@@ -244,22 +253,19 @@ impl Doctor {
     /// Takes a packet of a test. If no connection can be made, it holds the question or the answer.
     pub(crate) fn on_datagram(&mut self, from: SocketAddr, body: &[u8], cx: &mut Cx<'_>) {
         let Some((number, padding)) = body.split_first_chunk() else { return };
+        let number = u64::from_be_bytes(*number);
         match PeerMessage::decode(padding) {
-            Some(PeerMessage::Examine(question)) => return self.visit(None, &question, cx),
+            Some(PeerMessage::Examine(question)) => return self.visit(None, &question, ExamKind::Slow, cx),
             Some(PeerMessage::Examined(answer)) => {
-                if let Some(test) = self.tests.get_mut(&u64::from_be_bytes(*number)) {
-                    test.answer.get_or_insert(answer);
+                if let Some(test) = self.tests.get_mut(&number) {
+                    test.on_answer(answer, cx);
                 }
                 return;
             }
             _ => {}
         }
-        self.got.retain(|_, (at, _)| cx.clock.now.since(*at) < EXAM_MEMORY);
-        if self.got.len() >= EXAMS {
-            return;
-        }
-        let (_, got) =
-            self.got.entry(u64::from_be_bytes(*number)).or_insert_with(|| (cx.clock.now, Got::default()));
+
+        let got = self.arrivals(number, cx.clock.now);
         if let [place] = padding {
             got.small = got.small.saturating_add(1);
             got.last = got.last.max(*place);
@@ -267,6 +273,22 @@ impl Doctor {
             got.large = got.large.saturating_add(1);
         }
         got.from = Some(from);
+    }
+
+    /// The packets of a test that have arrived so far.
+    fn arrivals(&mut self, number: u64, now: Instant) -> &mut Got {
+        if let Some(test) = self.tests.get_mut(&number) {
+            return &mut test.got;
+        }
+        self.got.retain(|_, (at, _)| now.since(*at) < EXAM_MEMORY);
+
+        // Tests are short, so the oldest is probably over. Dropping the packets of a new one would look like a firewall.
+        if self.got.len() >= EXAMS && !self.got.contains_key(&number) {
+            let (&oldest, _) = self.got.iter().min_by_key(|(_, (at, _))| *at).expect("the table is full");
+            self.got.remove(&oldest);
+        }
+        let (_, got) = self.got.entry(number).or_insert_with(|| (now, Got::default()));
+        got
     }
 
     /// Handles the reply to a call that was begun.
@@ -309,9 +331,16 @@ impl Doctor {
         if let Some(visit) = self.visits.values_mut().find(|visit| visit.greeting == Some(call)) {
             return visit.on_greeting(news);
         }
-        let CallNews::Heard { body, .. } = news else { return };
+        let CallNews::Heard { body, .. } = news else {
+            if let Some(visit) = self.visits.values_mut().find(|visit| visit.call == Some(call)) {
+                visit.on_call_ended();
+            }
+            return;
+        };
         match PeerMessage::decode(body) {
-            Some(PeerMessage::Examine(question)) => self.visit(Some(call), &question, cx),
+            Some(PeerMessage::Examine(question)) => {
+                self.visit(Some(call), &question, trailer::exam_kind(body), cx);
+            }
             Some(PeerMessage::PassOn { node, question }) => pass_on(call, node, question, cx),
             Some(PeerMessage::Greet(number)) => {
                 if let Some(test) = self.tests.get_mut(&number) {
@@ -324,7 +353,7 @@ impl Doctor {
     }
 
     /// Begins with what another agent asks for. Without a call, the answer is a datagram.
-    fn visit(&mut self, call: Option<StreamId>, question: &Examine<'_>, cx: &mut Cx<'_>) {
+    fn visit(&mut self, call: Option<StreamId>, question: &Examine<'_>, kind: ExamKind, cx: &mut Cx<'_>) {
         // If the answer is late, the question comes again by other ways. It must still take the direct one, which shows that TCP works.
         if self.visits.get(&question.test).is_some_and(|visit| call.is_none() || visit.call.is_some()) {
             call.inspect(|call| cx.hang_up(*call));
@@ -333,7 +362,7 @@ impl Doctor {
         let asker = cx.node.member(question.from);
         match asker.filter(|_| question.node == cx.node.name() && self.visits.len() < EXAMS) {
             Some(asker) => {
-                drop(self.visits.insert(question.test, Visit::begin(call, question.test, &asker, cx)));
+                drop(self.visits.insert(question.test, Visit::begin(call, question.test, &asker, kind, cx)));
             }
             None => {
                 if let Some(call) = call {
@@ -358,26 +387,38 @@ impl Doctor {
 
     fn advance(&mut self, view: View<'_>, cx: &mut Cx<'_>) {
         let got = |number: &u64| self.got.get(number).map_or_default(|(_, got)| got.clone());
-        self.visits.retain(|number, visit| !visit.on_tick(|| got(number), view, cx));
-        let mut rounds = Vec::new();
-        let taken = std::mem::take(&mut self.tests);
-        for (number, mut test) in taken {
-            if test.on_tick(&mut self.rng, cx) {
-                if let Some(round) = self.rounds.get_mut(&test.round) {
-                    round.findings.extend(problems::of_test(&test, &got(&number), &round.hosts, view, cx));
-                    round.left -= 1;
-                }
-                rounds.push(test.round);
-            } else {
-                self.tests.insert(number, test);
-            }
+        self.visits.retain(|number, visit| !visit.on_tick(&got(number), view, cx));
+
+        let ended: Vec<(u64, Test)> =
+            self.tests.extract_if(.., |_, test| test.on_tick(&mut self.rng, cx)).collect();
+        for (_, test) in ended {
+            self.conclude(&test, view, cx);
         }
-        for round in rounds {
-            self.answer(round, cx);
-        }
+
         if let Some(member) = self.watch.on_tick(cx) {
             self.test_for_log(&member, cx);
         }
+    }
+
+    /// Adds the findings of a test that is over to its round. A fault that the round itself may have caused must show in a
+    /// slow test too.
+    fn conclude(&mut self, test: &Test, view: View<'_>, cx: &mut Cx<'_>) {
+        let Some(round) = self.rounds.get_mut(&test.round) else { return };
+        let findings = problems::of_test(test, &round.hosts, view, cx);
+
+        let may_have_filled_link = test.kind == ExamKind::Fast && round.tests > FAST_EXAMS;
+        let has_fault =
+            findings.iter().filter_map(|finding| finding.fault.as_ref()).any(Fault::is_of_network);
+        if may_have_filled_link
+            && has_fault
+            && let Some(member) = cx.node.member(&test.name)
+        {
+            return self.begin_test(test.round, &member, ExamKind::Slow, cx);
+        }
+
+        round.findings.extend(findings);
+        round.left -= 1;
+        self.answer(test.round, cx);
     }
 }
 

@@ -153,8 +153,8 @@ pub(super) fn untested(member: &Member, cx: &Cx<'_>) -> Diagnosis {
     Diagnosis::new(Code::NetworkUntested, &member.name, what, Remedy::NONE)
 }
 
-/// Diagnoses of a test. `got` are the packets that arrived at this agent.
-pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx: &Cx<'_>) -> Vec<Diagnosis> {
+/// Diagnoses of a test.
+pub(super) fn of_test(test: &Test, hosts: &Hosts, view: View<'_>, cx: &Cx<'_>) -> Vec<Diagnosis> {
     if view.features.cluster.report().lost_address.is_some() {
         // That explains every fault, and is a problem of its own.
         return Vec::new();
@@ -166,7 +166,7 @@ pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx:
     let own = String::from_utf8_lossy(cx.node.name());
     let here = cx.settings.advertised();
     let ends = Ends { own: &own, here, other: &test.name.to_string(), there: Some(test.addr) };
-    let mut found: Vec<Diagnosis> = faults(test, answer, got, here)
+    let mut found: Vec<Diagnosis> = faults(test, answer, here)
         .into_iter()
         .map(|fault| {
             let (what, remedy) = fault.describe(ends);
@@ -176,9 +176,8 @@ pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx:
             Diagnosis { fault: Some(fault), ..diagnosis }
         })
         .collect();
-    let apart = cx.clock.unix_seconds.abs_diff(answer.unix_seconds);
-    if apart >= CLOCK_DIFFERENCE {
-        let fault = Fault { way: Way::Both, kind: Kind::Clock(apart) };
+    if test.clock_difference >= CLOCK_DIFFERENCE {
+        let fault = Fault { way: Way::Both, kind: Kind::Clock(test.clock_difference) };
         let (what, remedy) = fault.describe(ends);
         let odd = Diagnosis::new(Code::ClockSkew, &test.name, &what, remedy);
         found.push(Diagnosis { fault: Some(fault), ..odd });
@@ -190,7 +189,9 @@ pub(super) fn of_test(test: &Test, got: &Got, hosts: &Hosts, view: View<'_>, cx:
 }
 
 /// Faults of the network between the two hosts.
-fn faults(test: &Test, answer: &Examined, got: &Got, here: SocketAddr) -> Vec<Fault> {
+fn faults(test: &Test, answer: &Examined, here: SocketAddr) -> Vec<Fault> {
+    let got = &test.got;
+
     // A connection needs both directions, and more time where packets get lost in one of them.
     let loses = |got: &Got| got.small > 0 && got.last.saturating_sub(got.small) >= 2;
     let is_lossy = loses(&answer.got) || loses(got);

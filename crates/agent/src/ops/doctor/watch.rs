@@ -4,7 +4,7 @@
 //! member is then tested, and tested again if a fault is found, because a busy host may miss one test. Invariant: each fault
 //! is logged once per [`WATCH_REMINDER`], and a member is tested at most twice per [`WATCH_PAUSE`].
 
-use super::fault::{Fault, Kind};
+use super::fault::Fault;
 use super::problems::Diagnosis;
 use crate::cx::Cx;
 use std::collections::BTreeMap;
@@ -108,9 +108,11 @@ impl Watch {
 
     /// Handles the problems of a test. Returns whether the member must be tested again.
     pub(super) fn on_tested(&mut self, name: &Text, findings: &[Diagnosis], cx: &mut Cx<'_>) -> bool {
-        let is_of_network = |fault: &Fault| !matches!(fault.kind, Kind::Clock(_));
-        let faults: Vec<Fault> =
-            findings.iter().filter_map(|finding| finding.fault.clone()).filter(is_of_network).collect();
+        let faults: Vec<Fault> = findings
+            .iter()
+            .filter_map(|finding| finding.fault.clone())
+            .filter(Fault::is_of_network)
+            .collect();
         let Some((_, first)) = self.tested.get_mut(name) else { return false };
         let Some(first) = first.take() else {
             let is_odd = !faults.is_empty();
@@ -120,7 +122,7 @@ impl Watch {
         let now = cx.clock.now;
         self.reported.retain(|(_, _, at)| now.since(*at) < WATCH_REMINDER);
         for finding in findings {
-            let Some(fault) = finding.fault.as_ref().filter(|fault| is_of_network(fault)) else { continue };
+            let Some(fault) = finding.fault.as_ref().filter(|fault| fault.is_of_network()) else { continue };
             let is_reported =
                 self.reported.iter().any(|(node, known, _)| node == name && known.is_like(fault));
             if !is_reported && first.iter().any(|known| known.is_like(fault)) {

@@ -46,7 +46,7 @@ use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
 use villein_model::account::Account;
 use villein_model::out_of_service;
-use villein_model::peer::{HostReport, PeerMessage, trailer};
+use villein_model::peer::{ExamKind, HostReport, PeerMessage, trailer};
 use villein_model::presence::Presence;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::{self, Status};
@@ -142,7 +142,7 @@ impl StatusCollector {
         self.cached = None;
     }
 
-    /// Finds the problems that the hosts know of, and then has `doctor` test the network.
+    /// Finds the problems that the hosts know of, if the client wants them, and then has `doctor` test the network.
     pub(crate) fn on_doctor(
         &mut self,
         request: Examination,
@@ -150,6 +150,9 @@ impl StatusCollector {
         view: View<'_>,
         cx: &mut Cx<'_>,
     ) {
+        if request.kind == ExamKind::Reachability {
+            return doctor.begin(&request, Vec::new(), Vec::new(), Vec::new(), cx);
+        }
         match self.refresh(view, cx) {
             Some(waiting) => waiting.push(Waiting::Doctor(request)),
             None => self.examine(&request, doctor, view, cx),

@@ -23,7 +23,7 @@ pub(super) fn run(args: &AskArgs, terminal: Option<Terminal>, out: &mut impl Wri
     let format = output_format(&args.format)?;
     // Another user's listener could claim that nothing is exposed.
     let mut client = connect(&args.rpc)?.patient();
-    let request = Request::Audit(Doctor { nodes: args.words.clone() });
+    let request = Request::Audit(Doctor { nodes: args.words.clone(), ..Doctor::default() });
     let findings: Vec<Finding> = client.call(&request).map_err(|error| match error {
         RpcError::Refused(why) if why == UNSUPPORTED_COMMAND => Failure::Message(SERF_AGENT.into()),
         error => failed("Error querying the agent")(error),
