@@ -389,6 +389,47 @@ fn move_waits_until_the_target_leads_or_times_out() {
     assert_eq!(reply(&mut cluster, 2), Ok(Moved { from: "n1".into(), to: "n2".into() }));
 }
 
+/// Whether a host's guard has been told to give way since the last call.
+fn is_preempted(cluster: &mut Cluster, at: usize) -> bool {
+    String::from_utf8_lossy(&cluster.take(at, GUARD)).contains("preempted")
+}
+
+/// The request of a guard that is the target of a move.
+fn claim(lock: Lock) -> Request {
+    Request::Lock(Lock { priority: i32::MAX, take_back: true, ..lock })
+}
+
+#[test]
+fn move_reaches_the_leader_at_once_and_the_target_only_after_the_release() {
+    let instant = Duration::from_millis(1);
+    let is_granted =
+        |cluster: &mut Cluster| String::from_utf8_lossy(&cluster.take(1, GUARD)).contains("Until");
+    let mut cluster = idle();
+    request(&mut cluster, 0, vip());
+
+    cluster.request(1, GUARD, LOCK, &claim(vip()));
+    cluster.pass(instant);
+    assert!(is_preempted(&mut cluster, 0));
+
+    cluster.pass(SECOND * 20);
+    assert!(!is_granted(&mut cluster), "the leader is still stopping");
+    cluster.request(0, GUARD, LOCK + 1, &Request::Stop(Stop { stop: LOCK }));
+    cluster.pass(instant);
+    assert!(is_granted(&mut cluster));
+}
+
+#[test]
+fn move_among_several_leaders_notifies_only_the_oldest() {
+    let pair = || Lock { at_most: 2, ..vip() };
+    let mut cluster = idle();
+    request(&mut cluster, 1, pair());
+    request(&mut cluster, 0, pair());
+
+    cluster.request(2, GUARD, LOCK, &claim(pair()));
+    cluster.pass(Duration::from_millis(1));
+    assert_eq!([0, 1].map(|at| is_preempted(&mut cluster, at)), [false, true]);
+}
+
 /// Connects an ordinary user to `n3`, which does not offer the duty.
 fn connect_user(cluster: &mut Cluster) {
     cluster.hosts[2].accounts.insert(1003, ("alice", false));

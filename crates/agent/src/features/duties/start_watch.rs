@@ -6,12 +6,14 @@ use super::guards::Guards;
 use crate::cx::Cx;
 use crate::cx::fanout::Answers;
 use crate::cx::ids::FanOutOwner;
+use villein_core::backoff::Backoff;
 use villein_core::time::{Duration, Instant};
 use villein_model::leaders::Term;
 use villein_model::peer::PeerMessage;
 
-/// Interval at which the target of a move is asked whether the duty has started. An operator waits for the answer.
-const MOVE_POLL: Duration = Duration::from_millis(200);
+/// Pause before the target of a move is asked again whether the duty has started. An operator waits for the answer, and most
+/// duties start within milliseconds.
+const MOVE_POLL: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(80));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StartWatch {
@@ -19,10 +21,14 @@ pub(super) enum StartWatch {
     Unsupported,
     NotAsked,
     /// The fan-out with this number is under way.
-    Asking(u64),
+    Asking {
+        number: u64,
+        pauses: Backoff,
+    },
     Answered {
         started: Option<u64>,
         ask_at: Instant,
+        pauses: Backoff,
     },
 }
 
@@ -38,14 +44,22 @@ impl StartWatch {
             _ if *term.node == *cx.node.name() => guards.started(&term.id.duty) == Some(term.token.into()),
             StartWatch::Answered { started, .. } if started == Some(term.token.into()) => true,
             StartWatch::Answered { ask_at, .. } if cx.clock.now < ask_at => false,
-            StartWatch::Asking(_) => false,
-            StartWatch::NotAsked | StartWatch::Answered { .. } => {
-                let question =
-                    cx.node.member(&term.node).map(|target| (target, PeerMessage::AskStarted(&term.id.duty)));
-                *self = StartWatch::Asking(cx.fan_out(FanOutOwner::Duties, question));
+            StartWatch::Asking { .. } => false,
+            StartWatch::NotAsked => {
+                *self = StartWatch::ask(term, MOVE_POLL, cx);
+                false
+            }
+            StartWatch::Answered { pauses, .. } => {
+                *self = StartWatch::ask(term, pauses, cx);
                 false
             }
         }
+    }
+
+    fn ask(term: &Term, pauses: Backoff, cx: &mut Cx<'_>) -> StartWatch {
+        let question =
+            cx.node.member(&term.node).map(|target| (target, PeerMessage::AskStarted(&term.id.duty)));
+        StartWatch::Asking { number: cx.fan_out(FanOutOwner::Duties, question), pauses }
     }
 
     /// Stops asking until the next poll, because the table no longer has the term.
@@ -57,14 +71,16 @@ impl StartWatch {
 
     /// Takes the answers of a fan-out, if this watch has started it.
     pub(super) fn on_answers(&mut self, number: u64, answers: &Answers, now: Instant) {
-        if *self != StartWatch::Asking(number) {
+        let StartWatch::Asking { number: awaited, mut pauses } = *self else { return };
+        if number != awaited {
             return;
         }
         let started = match answers.values().flatten().find_map(|body| PeerMessage::decode(body)) {
             Some(PeerMessage::Started(lease)) => lease,
             _ => None,
         };
-        *self = StartWatch::Answered { started, ask_at: now + MOVE_POLL };
+        let ask_at = now + pauses.next_delay();
+        *self = StartWatch::Answered { started, ask_at, pauses };
     }
 
     pub(super) fn deadline(self) -> Option<Instant> {

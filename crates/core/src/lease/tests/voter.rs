@@ -175,3 +175,19 @@ fn better_waiter_displaces_the_worst_one_from_a_full_queue() {
         std::iter::once("preferred".to_owned()).chain((0..full - 1).map(|number| format!("h{number}")));
     assert!(known.waiting.iter().map(ToString::to_string).eq(expected), "{known:?}");
 }
+
+#[test]
+fn move_repeats_the_holders_grant_as_a_duplicate_of_its_proposal_would() {
+    let mut voter = Alone::new();
+    voter.propose("holder", "job", 5000);
+    let prepare = |priority, takes_back| Request::Prepare { of: 1, priority, takes_back, waited: 0 };
+    for request in [prepare(i32::MAX - 1, true), prepare(i32::MAX, false)] {
+        let responses = voter.ask("target", "job", 6000, request);
+        assert!(matches!(&responses[..], [(to, _)] if *to == "target"), "{responses:?}");
+    }
+
+    let mut responses = voter.ask("target", "job", 6000, prepare(i32::MAX, true));
+    responses.retain(|(to, _)| *to == "holder");
+    assert!(matches!(responses[..], [(_, Answer { what: Reply::Grant { rival: Some(i32::MAX) }, .. })]));
+    assert_eq!(responses, voter.propose("holder", "job", 5000));
+}

@@ -10,6 +10,7 @@ use crate::lease::durable::Durability;
 use crate::lease::message::{Answer, Ask, Reply, Request};
 use crate::lease::name::{Grant, LastGrant, LeaseState, Promise, ProposerId, Waiter};
 use crate::limits;
+use crate::text::Text;
 use crate::time::{Duration, Instant};
 use std::cmp::Ordering;
 
@@ -39,7 +40,13 @@ impl Voter {
         let min_ballot_before = lease.min_ballot;
         if let Some(answer) = self.respond(now, &mut lease, from, &ask) {
             self.assert_backed(now, &lease, from, &answer);
+            // The voter does not know a holder's priority, so only the highest one is sure to preempt it.
+            let is_move = matches!(ask.what, Request::Prepare { priority: i32::MAX, takes_back: true, .. });
+            let must_notify_holder = is_move && matches!(answer.what, Reply::Held { .. });
             out.push(Response { to: from.clone(), answer });
+            if must_notify_holder {
+                out.extend(self.repeat_grant(now, &lease, &ask.name));
+            }
         }
         debug_assert!(lease.min_ballot >= min_ballot_before, "a promise never falls");
         let name = ask.name;
@@ -208,10 +215,29 @@ impl Voter {
         }
         // An accepted ballot binds the voter like a promise, so each later lease has a higher token.
         lease.min_ballot = lease.min_ballot.max(ballot + 1);
+        Some(Reply::Grant { rival: self.rival(now, lease) })
+    }
+
+    /// The highest priority among the hosts that want to preempt.
+    fn rival(&self, now: Instant, lease: &LeaseState) -> Option<i32> {
         // A holder that gave way to a host which cannot get the slot yet would only cause an outage.
         let can_succeed = now >= self.grants_from();
         let preempting = lease.waiting.iter().filter(|waiter| waiter.preempts && can_succeed);
-        Some(Reply::Grant { rival: preempting.map(|waiter| waiter.priority).max() })
+        preempting.map(|waiter| waiter.priority).max()
+    }
+
+    /// The response that a duplicate of a holder's last proposal would get now. It grants nothing new, and lets the holder
+    /// learn of its rival before its next renewal (leases.md 6).
+    fn repeat_grant(&self, now: Instant, lease: &LeaseState, name: &Text) -> Option<Response> {
+        // The rival needs only one slot, and all voters choose the same one.
+        let is_renewable = |grant: &&Grant| grant.until > now && grant.token >= self.first_token;
+        let grant = lease.grants.iter().filter(is_renewable).min_by_key(|grant| grant.token)?;
+
+        let reply = Reply::Grant { rival: self.rival(now, lease) };
+        let answer =
+            Answer { ends_in: grant.ends_in, ..Answer::new(name, grant.ballot, lease.min_ballot, reply) };
+        self.assert_backed(now, lease, &grant.holder, &answer);
+        Some(Response { to: grant.holder.clone(), answer })
     }
 
     /// Why a lease that has no grant at this voter does not get one.
