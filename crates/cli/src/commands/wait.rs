@@ -13,10 +13,8 @@ use villein_rpc::request::MemberFilter;
 use villein_rpc::{Client, RpcError};
 
 use super::tag_filter;
+use super::waiting::poll_pause;
 use crate::args::WaitArgs;
-
-/// Polling interval.
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// Beginning of the error for an expression that the agent cannot read.
 const NO_EXPRESSION: &[u8] = b"Error retrieving members: Failed to compile";
@@ -64,10 +62,11 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
             writeln!(out, "{count}")?;
             return Ok(());
         }
+        let pause = poll_pause(begin.elapsed());
         // Waiting does not help with an invalid expression, or with an agent that needs an upgrade.
         let is_in_vain = matches!(&counted, Err(Failure::Message(why))
             if why.starts_with(NO_EXPRESSION) || why == villein_client::AGENT_TOO_OLD.as_bytes());
-        if is_in_vain || limit.is_some_and(|limit| begin.elapsed() + PAUSE > limit) {
+        if is_in_vain || limit.is_some_and(|limit| begin.elapsed() + pause > limit) {
             let Ok(count) = counted else { return counted.map(drop) };
             writeln!(out, "{count}")?;
             let note =
@@ -76,7 +75,7 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
                 format!("Timed out: {count} of the required {wanted} members match.{note}").into(),
             ));
         }
-        thread::sleep(PAUSE);
+        thread::sleep(pause);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Has a command that takes a while say what it waits for.
+//! How a command that takes a while waits: it says what it waits for, and polls at a pace that suits the wait.
 
 use std::io::{self, IsTerminal};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
@@ -8,6 +8,10 @@ use villein_client::warn;
 
 /// Time for which a command may be silent.
 const SILENCE: Duration = Duration::from_secs(2);
+
+/// Limits of the pause between two polls. The longest one keeps a long wait cheap for the agent.
+const POLL_PAUSE_MIN: Duration = Duration::from_millis(5);
+const POLL_PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// Prints one message to standard error, unless it is dropped first.
 pub(super) struct Reminder {
@@ -44,5 +48,21 @@ impl Reminder {
             }
         });
         Reminder { _alive: alive }
+    }
+}
+
+/// Pause before the next poll of a command that has waited for this long. It lengthens a short wait by only a tenth.
+pub(super) fn poll_pause(waited: Duration) -> Duration {
+    (waited / 10).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn poll_pause_grows_with_the_wait_within_its_limits() {
+        let pauses = [0, 300, 60_000].map(|waited| poll_pause(Duration::from_millis(waited)).as_millis());
+        assert_eq!(pauses, [5, 30, 200]);
     }
 }

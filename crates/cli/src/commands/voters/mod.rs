@@ -21,10 +21,12 @@ use villein_model::text::escape;
 use villein_rpc::voters::{ChangeVoters, VOTERS_UNKNOWN, Voters, VotersChanged, intent};
 use villein_rpc::{Client, Request, RpcError, Text};
 
+use super::waiting::poll_pause;
 use super::{Format, enrollment, output_format, succeed, token};
 use crate::args::{InitArgs, VotersArgs};
 
-const POLL: Duration = Duration::from_millis(200);
+/// Time for which an agent that has just started may not know the voters.
+const DISCOVERY_WAIT: Duration = Duration::from_secs(5);
 
 /// Time for which a change may stay at one step, unless that step has a known end.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -175,7 +177,8 @@ fn confirm(consequences: &str, question: &str, is_confirmed: bool) -> Outcome {
 
 /// Waits until the voters are as they should be, and shows each step.
 fn settle(client: &mut Client) -> Result<Voters, Failure> {
-    let (mut shown, mut since) = (Text::default(), Instant::now());
+    let began = Instant::now();
+    let (mut shown, mut since) = (Text::default(), began);
     loop {
         let voters = fetch(client)?;
         if voters.change.is_empty() && !voters.leader.is_empty() {
@@ -199,7 +202,7 @@ fn settle(client: &mut Client) -> Result<Voters, Failure> {
             .into_bytes()
             .into());
         }
-        thread::sleep(POLL);
+        thread::sleep(poll_pause(began.elapsed()));
     }
 }
 
@@ -207,8 +210,8 @@ fn fetch(client: &mut Client) -> Result<Voters, Failure> {
     let began = Instant::now();
     loop {
         match client.call(&Request::Voters) {
-            Err(RpcError::Refused(why)) if why == VOTERS_UNKNOWN && began.elapsed() < POLL * 25 => {
-                thread::sleep(POLL);
+            Err(RpcError::Refused(why)) if why == VOTERS_UNKNOWN && began.elapsed() < DISCOVERY_WAIT => {
+                thread::sleep(poll_pause(began.elapsed()));
             }
             result => return result.map_err(failed("Error querying the agent")),
         }

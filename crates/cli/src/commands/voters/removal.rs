@@ -7,7 +7,8 @@ use villein_client::{is_current, warn};
 use villein_rpc::voters::{VoterInfo, Voters};
 use villein_rpc::{Client, Text};
 
-use super::{PATIENCE, POLL, fetch, listing};
+use super::{PATIENCE, fetch, listing};
+use crate::commands::waiting::poll_pause;
 
 /// Time in which an election ends, and in which the leader has acted on a removal.
 const REACTION: Duration = Duration::from_secs(8);
@@ -50,7 +51,7 @@ pub(in crate::commands) fn await_removal(client: &mut Client, before: &Voters, r
         if busy_at.elapsed() > REACTION || began.elapsed() > PATIENCE {
             return warn(&format!("Warning: {names} is still among the voters. See 'villein voters'."));
         }
-        thread::sleep(POLL);
+        thread::sleep(poll_pause(began.elapsed()));
     }
 }
 
