@@ -2,6 +2,7 @@
 
 mod notify;
 mod reload;
+mod reload_command;
 
 use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::{Lab, config};
