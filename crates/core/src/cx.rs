@@ -54,7 +54,8 @@ impl Cx<'_> {
     /// Adds waiting gossip to the packet that is being put together, as far as there is room.
     pub(crate) fn fill(&mut self, room: usize) {
         let Cx { broadcasts, out, metrics, now, .. } = self;
-        broadcasts.fill(room, &mut out.batch, |length| metrics.count(Metric::MsgsSent, length as f64, *now));
+        broadcasts
+            .fill(*now, room, &mut out.batch, |length| metrics.count(Metric::MsgsSent, length as f64, *now));
     }
 
     /// Counts that the messages taken for prompt sending go to one more node.

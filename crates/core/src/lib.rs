@@ -71,6 +71,7 @@ pub mod mdns;
 pub mod member;
 pub mod metric;
 #[cfg(test)]
+#[expect(dead_code, reason = "only the tests of behaviour use lossy and slow links")]
 #[path = "../tests/behaviour/network.rs"]
 mod network;
 mod node;

@@ -512,6 +512,10 @@ impl Node {
         if native::is_for_serf(message) {
             self.metrics.count(Metric::MsgsReceived, message.len() as f64, self.now);
         }
+        if let Some(ltime) = native::event_ltime(message) {
+            let (swim, mut cx) = self.lend_swim(out);
+            swim.on_event_heard(from, ltime, &mut cx);
+        }
         if native::is_gossip(message) && self.broadcasts.hear(message) {
             return;
         }

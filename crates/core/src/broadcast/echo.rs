@@ -14,7 +14,8 @@ impl Echo {
     /// Number of complete messages in a row after which the next complete one is believed to have spread.
     pub(super) const TRUSTED: u32 = 2;
 
-    fn is_complete(self, heard: u32) -> bool {
+    /// Whether a message that was heard so many times has come back from all neighbours.
+    pub(super) fn is_complete(self, heard: u32) -> bool {
         self.senders > 0 && heard >= self.senders
     }
 

@@ -14,6 +14,7 @@ use self::queue::Queue;
 use crate::identity::Identity;
 use crate::limits;
 use crate::scale::retransmit_limit;
+use crate::time::Instant;
 use crate::wire::Dialect;
 use crate::wire::serf::Batch;
 use std::collections::VecDeque;
@@ -26,6 +27,15 @@ pub(crate) const COMPOUND_ENTRY: usize = 2;
 /// Identifies a broadcast until it is finished: it was sent as often as the limit says, has spread, or was displaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Token(pub(crate) u64);
+
+/// A packet that is full of new events.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FullPacket {
+    /// Their latest Lamport time.
+    pub(crate) ltime: u64,
+    /// Serial number of the last one in the event queue.
+    pub(crate) serial: u64,
+}
 
 /// The four queues of a node.
 #[derive(Debug)]
@@ -43,6 +53,8 @@ pub(crate) struct Broadcasts {
     pub(crate) holds_news: bool,
     /// Whether an event waits for room in the event queue.
     pub(crate) is_awaited: bool,
+    /// Whether a member is known to lack events, so that a burst must leave it time to get them.
+    pub(crate) is_throttled: bool,
     /// Whether news of members were taken to have spread, and no other news of a member has come since.
     has_aged: bool,
     letters: VecDeque<Envelope>,
@@ -52,6 +64,10 @@ pub(crate) struct Broadcasts {
     dropped: [usize; 3],
     next_token: u64,
     retransmit_mult: u32,
+    /// Time until which [`fill`](Broadcasts::fill) leaves events out, because a burst retransmits them itself.
+    pub(crate) events_paused_until: Instant,
+    /// Bytes that the last packet of new messages had for them.
+    packet_room: usize,
     /// Number of entries in the node table, for the limit of the membership queue.
     pub(crate) nodes: usize,
     /// Number of Serf members in any state, for the limits of the Serf queues.
@@ -99,6 +115,9 @@ impl Broadcasts {
             serf_members: 0,
             holds_news: false,
             is_awaited: false,
+            is_throttled: false,
+            events_paused_until: Instant::ORIGIN,
+            packet_room: 0,
             has_aged: false,
             echo: Echo { senders: 0, in_a_row: Echo::TRUSTED },
             arriving: 0,
@@ -249,12 +268,16 @@ impl Broadcasts {
 
     /// Adds waiting messages to `batch`, as far as they fit into `room` bytes of a packet (gossip.md 10.3). Calls
     /// `told` with the length of each message of the Serf layer.
-    pub(crate) fn fill(&mut self, room: usize, batch: &mut Batch, told: impl FnMut(usize)) {
+    pub(crate) fn fill(&mut self, now: Instant, room: usize, batch: &mut Batch, told: impl FnMut(usize)) {
         if self.is_empty() {
             return;
         }
         let (mut room, mut most) = (room, limits::COMPOUND_PARTS.saturating_sub(batch.len()));
-        for queue in holding(&mut self.queues, &self.depths) {
+        let mut depths = self.depths;
+        if now < self.events_paused_until {
+            depths[1 + SerfQueue::Events as usize] = 0;
+        }
+        for queue in holding(&mut self.queues, &depths) {
             if !self.holds_news {
                 queue.mix();
             }
@@ -266,6 +289,17 @@ impl Broadcasts {
         self.put_back(1);
     }
 
+    /// Whether an event up to this serial number still needs transmissions.
+    pub(crate) fn has_overdue(&self, serial: u64) -> bool {
+        self.queues[1 + SerfQueue::Events as usize].overdue(serial).next().is_some()
+    }
+
+    /// Takes such events for one packet in the native dialect, as [`take_unsent`](Broadcasts::take_unsent) takes new ones.
+    pub(crate) fn take_overdue(&mut self, serial: u64, room: usize) {
+        let events = &mut self.queues[1 + SerfQueue::Events as usize];
+        events.take_overdue(serial, (COMPOUND_ENTRY, room, limits::COMPOUND_PARTS), self.echo);
+    }
+
     /// Sets the number of neighbours that send each message to this node; 0 if unknown.
     pub(crate) fn expect(&mut self, senders: u32) {
         self.echo.senders = senders;
@@ -274,11 +308,18 @@ impl Broadcasts {
     /// Takes new messages for one packet to several nodes, all of which understand `dialect`. [`add_taken`](Broadcasts::add_taken)
     /// writes them for each node; then [`put_back`](Broadcasts::put_back) returns them.
     pub(crate) fn take_unsent(&mut self, mut room: usize, dialect: Dialect) {
+        self.packet_room = room;
         let mut most = limits::COMPOUND_PARTS;
         for queue in holding(&mut self.queues, &self.depths) {
             room -= queue.take_unsent((COMPOUND_ENTRY, room, most), dialect);
             most -= queue.taken.len();
         }
+    }
+
+    /// The next packet of new events, if there are enough to fill it.
+    pub(crate) fn next_full_packet(&self) -> Option<FullPacket> {
+        let events = &self.queues[1 + SerfQueue::Events as usize];
+        events.next_full_packet((COMPOUND_ENTRY, self.packet_room, limits::COMPOUND_PARTS))
     }
 
     /// Adds the taken messages to `batch`; if it is `brief`, only the mentions of those that have one.

@@ -1,8 +1,8 @@
 //! One queue of messages that are each sent a limited number of times, in the order of gossip.md 10.1.
 
-use super::{Echo, Encoded, Token};
+use super::{Echo, Encoded, FullPacket, Token};
 use crate::identity::Identity;
-use crate::wire::Dialect;
+use crate::wire::{Dialect, native};
 use hashbrown::HashTable;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -36,6 +36,12 @@ impl Item {
     /// The mention that may stand for the message. The node at which an event begins sends it whole on all ways.
     pub(super) fn mention(&self) -> Option<&[u8]> {
         Some(&self.bytes[self.native.end..]).filter(|mention| !mention.is_empty() && self.heard > 0)
+    }
+
+    /// Lamport time of the message if it is a whole event, and no offer of a long one.
+    fn event_ltime(&self) -> Option<u64> {
+        let message = self.in_dialect(Dialect::Native);
+        if native::is_event(message) { native::event_ltime(message) } else { None }
     }
 }
 
@@ -266,6 +272,64 @@ impl Queue {
         }
         self.taken.reverse();
         used
+    }
+
+    /// The packet that [`take_unsent`](Queue::take_unsent) would make, if it is full of whole events: the next one does not
+    /// fit, or none follows and the longest would not fit again.
+    pub(super) fn next_full_packet(
+        &self,
+        (overhead, room, most): (usize, usize, usize),
+    ) -> Option<FullPacket> {
+        let (mut used, mut longest) = (0, 0);
+        let mut packet: Option<FullPacket> = None;
+        for (count, place) in self.news.iter().enumerate() {
+            let item = get(&self.items, *place);
+            let (_, Reverse(length), Reverse(serial)) = item.rank;
+            if count == most || used + overhead + length > room {
+                return packet;
+            }
+
+            let ltime = item.event_ltime()?.max(packet.map_or(0, |so_far| so_far.ltime));
+            packet = Some(FullPacket { ltime, serial });
+            used += overhead + item.in_dialect(Dialect::Native).len();
+            longest = longest.max(length);
+        }
+        if used + overhead + longest > room { packet } else { None }
+    }
+
+    /// The whole events up to this serial number that were sent and are still here, in the order of sending.
+    pub(super) fn overdue(&self, serial: u64) -> impl Iterator<Item = Place> {
+        let early = self.order.iter().filter(move |(rank, _)| rank.2.0 <= serial);
+        early.map(|(_, place)| *place).filter(|place| get(&self.items, *place).event_ltime().is_some())
+    }
+
+    /// Takes out as many of these as fit into a packet in the native dialect.
+    pub(super) fn take_overdue(
+        &mut self,
+        serial: u64,
+        (overhead, room, most): (usize, usize, usize),
+        echo: Echo,
+    ) {
+        let mut taken = std::mem::take(&mut self.taken);
+
+        // An event that has not come back from all neighbours may be missing there, so it goes first.
+        let is_complete = |place: &Place| echo.is_complete(get(&self.items, *place).heard);
+        let incomplete = self.overdue(serial).filter(|place| !is_complete(place));
+        let complete = self.overdue(serial).filter(is_complete);
+        let mut used = 0;
+        for place in incomplete.chain(complete).take(most) {
+            let item = get(&self.items, place);
+            if used + overhead + item.rank.1.0 > room {
+                break;
+            }
+            used += overhead + item.in_dialect(Dialect::Native).len();
+            taken.push(place);
+        }
+
+        for place in &taken {
+            self.order.remove(&get(&self.items, *place).rank);
+        }
+        self.taken = taken;
     }
 
     /// The messages that were taken.

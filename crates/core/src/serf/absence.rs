@@ -71,6 +71,12 @@ impl Absences {
         self.words.remove(name);
     }
 
+    /// Whether the agent of a member is being restarted, or has just returned.
+    pub(super) fn expects_restart(&self) -> bool {
+        let mut expected = self.due.iter().filter_map(|(_, name)| self.words.get(name));
+        expected.any(|word| word.cause == Cause::Restart)
+    }
+
     /// The announcements that other nodes are told.
     fn shared(&self) -> impl Iterator<Item = (&Text, &Announcement)> {
         self.words.iter().filter(|(_, word)| !word.is_restored)

@@ -414,6 +414,9 @@ impl Serf {
         if self.sequence.deadline().is_some_and(|at| at <= cx.now) {
             self.deliver_ready(cx);
         }
+        // Missing events can be had only while they are among the last that the others remember.
+        cx.broadcasts.is_throttled = self.sequence.has_gap()
+            || (cx.broadcasts.depth(SerfQueue::Events) > 0 && self.absences.expects_restart());
         self.delivery.on_tick(&self.members, cx.now, cx.out);
         self.record_delivered(cx.now);
         self.snapshot.on_member_time(self.members.clock.time(), cx.now);

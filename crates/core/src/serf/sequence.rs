@@ -70,6 +70,11 @@ impl Sequence {
         Some((ltime, events))
     }
 
+    /// Whether events wait for an earlier one.
+    pub(super) fn has_gap(&self) -> bool {
+        !self.held.is_empty()
+    }
+
     /// Latest time at which held events are released.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.until

@@ -87,13 +87,20 @@ impl Graph {
                 targets.push(self.prompt[successor]);
             }
         }
-        let senders =
-            (0..degree).map(|turn| (at + turn * n) / degree).filter(|teller| !is_me(*teller)).count();
+        let senders = sender_places(at, n, degree).filter(|teller| !is_me(*teller)).count();
         let share = n.max(1);
         let mine = (self.others.len() + share - 1 - at) / share;
         let first = if mine > others { rng.below(mine) } else { 0 };
         targets.extend((0..others.min(mine)).map(|turn| self.others[at + (first + turn) % mine * share]));
         senders
+    }
+
+    /// The nodes of the graph that tell the one called `me` first. There are none if it is not in the graph.
+    pub(super) fn senders(&self, slots: &[Option<Entry>], me: &[u8], degree: usize) -> Vec<MemberIdx> {
+        let Ok(at) = place(slots, &self.prompt, me) else { return Vec::new() };
+        let n = self.prompt.len();
+        let others = sender_places(at, n, degree.min(n)).filter(|sender| *sender != at);
+        others.map(|sender| self.prompt[sender]).collect()
     }
 
     /// The node that the one called `me` tells on a spare way, if there is one. With fewer than three ways none is spare.
@@ -135,6 +142,16 @@ impl Graph {
     fn list(&mut self, known: &Entry) -> &mut Vec<MemberIdx> {
         if known.identity.versions().are_native() { &mut self.prompt } else { &mut self.others }
     }
+}
+
+/// Largest number of steps between two of `n` nodes. The degree is at least 2.
+pub(super) fn diameter(n: usize, degree: usize) -> u32 {
+    (n.max(2) - 1).ilog(degree) + 1
+}
+
+/// Places of the nodes that tell the one at place `at`, among `n`. The degree is at most `n`.
+fn sender_places(at: usize, n: usize, degree: usize) -> impl Iterator<Item = usize> {
+    (0..degree).map(move |turn| (at + turn * n) / degree)
 }
 
 /// Index of the node with this name in the list, or the index at which it belongs.

@@ -32,6 +32,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod verify;
+mod window;
 
 pub(crate) use self::compare::{Extent, Sums, group};
 pub(crate) use self::exchange::Purpose;
@@ -46,7 +47,7 @@ use self::calls::Calls;
 use self::check::Check;
 use self::compare::Agreement;
 use self::exchange::Streams;
-use self::forwarding::{FirstTargets, Pace};
+use self::forwarding::{FirstTargets, Pace, ROUNDS};
 use self::gossip::GossipTimer;
 use self::merge::Origin;
 use self::minority_check::MinorityCheck;
@@ -57,6 +58,7 @@ use self::relay::Relay;
 use self::rounds::Rounds;
 use self::suspicion::Suspicion;
 use self::table::Deck;
+use self::window::Window;
 use crate::broadcast::{Broadcasts, COMPOUND_ENTRY, Encoded, Token};
 use crate::config::{Config, Profile};
 use crate::crypto::Key;
@@ -158,6 +160,7 @@ pub(crate) struct Swim {
     confirmed: BTreeMap<MemberIdx, Instant>,
     /// Order in which nodes get gossip.
     deck: Deck,
+    window: Window,
     awareness: Awareness,
     minority_check: MinorityCheck,
     /// Time at which a host last refused a datagram, which proves that the network works.
@@ -207,6 +210,7 @@ impl Swim {
             reminded: BTreeMap::new(),
             confirmed: BTreeMap::new(),
             deck: Deck::default(),
+            window: Window::new(config.profile.gossip_interval / ROUNDS),
             awareness: Awareness::new(config.profile.awareness_max_multiplier),
             timers: Timers::new(),
             gossip_timer: GossipTimer::new(config.profile.gossip_interval),
@@ -336,7 +340,7 @@ impl Swim {
             return timer;
         }
         let gossip = self.gossip_timer.due().unwrap_or(now);
-        let news = if broadcasts.is_urgent() { self.forward_deadline(now, broadcasts) } else { None };
+        let news = self.forward_deadline(now, broadcasts);
         earlier(timer, earlier(Some(gossip), news))
     }
 

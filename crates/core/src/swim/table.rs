@@ -241,6 +241,12 @@ impl Table {
         graph.first_targets(slots, me, degree, rng, targets)
     }
 
+    /// The nodes that send new messages first to the one called `me`.
+    pub(super) fn senders(&mut self, me: &[u8], degree: usize) -> Vec<MemberIdx> {
+        let (graph, slots) = self.graph();
+        graph.senders(slots, me, degree)
+    }
+
     /// The node that the one called `me` tells on a spare way of the graph.
     pub(super) fn spare(&mut self, me: &[u8], degree: usize) -> Option<MemberIdx> {
         let (graph, slots) = self.graph();

@@ -806,7 +806,7 @@ fn the_longest_claims_fit_into_a_packet_of_the_default_size() {
         lab.message(0, claim);
         let peer = &mut lab.peers[0];
         assert_eq!(peer.noted("TooLongToGossip"), 0);
-        peer.broadcasts.fill(room, &mut peer.out.batch, |_| {});
+        peer.broadcasts.fill(Instant::ORIGIN, room, &mut peer.out.batch, |_| {});
         assert_eq!((peer.out.batch.len(), peer.broadcasts.is_empty()), (1, true), "{claim:?}");
         peer.out.batch.clear();
     }

@@ -63,6 +63,17 @@ pub(crate) fn is_for_serf(message: &[u8]) -> bool {
     matches!(message, [VERSION, 8, ..])
 }
 
+/// Whether this is a whole user event in this dialect.
+pub(crate) fn is_event(message: &[u8]) -> bool {
+    matches!(message, [VERSION, 8, 3, ..])
+}
+
+/// Lamport time of a user event in this dialect, or of its offer or mention. The rest is not decoded.
+pub(crate) fn event_ltime(message: &[u8]) -> Option<u64> {
+    let [VERSION, 8, 3 | 7 | 11, fields @ ..] = message else { return None };
+    postcard::from_bytes(fields).ok()
+}
+
 /// Appends a message with its version byte.
 pub fn encode(message: &Message<'_>, out: &mut Vec<u8>) {
     out.push(VERSION);
@@ -252,6 +263,21 @@ mod tests {
         let mut bytes = Vec::new();
         encode(message, &mut bytes);
         bytes
+    }
+
+    #[test]
+    fn event_ltime_is_read_from_events_offers_and_mentions() {
+        let event = UserEvent { ltime: 300, name: b"x", payload: None, coalesce: false };
+        let offer = crate::wire::message::Offer::of(&event);
+        for (message, is_whole) in [
+            (SerfMessage::UserEvent(event), true),
+            (SerfMessage::Offer(offer), false),
+            (SerfMessage::Mention(offer), false),
+        ] {
+            let bytes = encoded(&Message::Serf(message));
+            assert_eq!((event_ltime(&bytes), is_event(&bytes)), (Some(300), is_whole));
+        }
+        assert_eq!(event_ltime(&encoded(&Message::User(b"x"))), None);
     }
 
     /// Other releases must be able to read these bytes.

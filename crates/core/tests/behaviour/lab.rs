@@ -270,6 +270,12 @@ impl Lab {
         assert_eq!(self.command(index, Command::Move(addr(place).ip())), Reply::Done);
     }
 
+    /// Has the packets of a host come from another address than the one that its node announces, as behind NAT.
+    pub(crate) fn masquerade(&mut self, index: usize, place: usize) {
+        self.add_address(index, place);
+        self.hosts[index].addr = addr(place);
+    }
+
     /// Gives a host one more address.
     pub(crate) fn add_address(&mut self, index: usize, place: usize) {
         self.by_addr.insert(addr(place), index);
@@ -479,7 +485,7 @@ impl Lab {
                     self.hosts[index].sent += 1;
                     let from = self.hosts[index].addr;
                     if let Some(peer) = self.peer(index, to) {
-                        self.network.post(self.now, peer, Delivery::Datagram { from, bytes: bytes.to_vec() });
+                        self.network.send(self.now, (index, from), peer, bytes);
                     } else if self.refuses && !self.is_dark(index, to) {
                         self.network.post(self.now, index, Delivery::Refused { by: to });
                     }

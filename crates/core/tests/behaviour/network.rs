@@ -6,10 +6,14 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use villein_core::io::{Input, StreamEvent, StreamId, StreamOp};
+use villein_core::rng::Rng;
 use villein_core::time::{Duration, Instant};
 
 /// Most bytes of a stream that arrive at once.
 const PIECE: usize = 700;
+
+/// Bytes of the IP and UDP headers of a datagram.
+const HEADERS: usize = 28;
 
 /// Packet or event of a stream on its way to a node.
 #[derive(Clone, Debug)]
@@ -61,9 +65,37 @@ impl Delivery {
 /// One end of a stream: the node, and the stream's id there.
 pub(crate) type End = (usize, StreamId);
 
+/// One direction of a slow link. It limits only datagrams.
+#[derive(Clone, Copy, Debug)]
+struct SlowLink {
+    bits_per_second: u64,
+    /// Longest wait in its queue. A datagram that would wait longer is dropped.
+    buffer: Duration,
+    busy_until: Instant,
+}
+
+impl SlowLink {
+    /// Time at which a datagram has passed the link; `None` if it is dropped.
+    fn pass(&mut self, at: Instant, length: usize) -> Option<Instant> {
+        if self.busy_until.since(at) > self.buffer {
+            return None;
+        }
+        let nanos = length as u64 * 8 * 1_000_000_000 / self.bits_per_second;
+        self.busy_until = self.busy_until.max(at) + Duration::from_nanos(nanos);
+        Some(self.busy_until)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Network {
     latency: Duration,
+    /// Share of the datagrams that are lost at random.
+    pub(crate) loss: f64,
+    rng: Rng,
+    uplinks: BTreeMap<usize, SlowLink>,
+    downlinks: BTreeMap<usize, SlowLink>,
+    /// Bytes of all datagrams between nodes so far, with their headers.
+    pub(crate) datagram_bytes: usize,
     /// By the time of arrival, and by the order of sending.
     under_way: BTreeMap<(Instant, u64), (usize, Delivery)>,
     /// The other end of each end that is not closed.
@@ -76,7 +108,47 @@ pub(crate) struct Network {
 
 impl Network {
     pub(crate) fn new(latency: Duration) -> Network {
-        Network { latency, under_way: BTreeMap::new(), ends: BTreeMap::new(), count: 0, connections: 0 }
+        Network {
+            latency,
+            loss: 0.0,
+            rng: Rng::new([3; 32]),
+            uplinks: BTreeMap::new(),
+            downlinks: BTreeMap::new(),
+            datagram_bytes: 0,
+            under_way: BTreeMap::new(),
+            ends: BTreeMap::new(),
+            count: 0,
+            connections: 0,
+        }
+    }
+
+    /// Puts a node behind a slow link, whose queues hold datagrams for `buffer`.
+    pub(crate) fn slow_down(&mut self, node: usize, bits_per_second: u64, buffer: Duration) {
+        let link = SlowLink { bits_per_second, buffer, busy_until: Instant::ORIGIN };
+        self.uplinks.insert(node, link);
+        self.downlinks.insert(node, link);
+    }
+
+    /// Sends a datagram from one node to another, which may be lost or wait on its way.
+    pub(crate) fn send(
+        &mut self,
+        now: Instant,
+        (sender, from): (usize, SocketAddr),
+        to: usize,
+        bytes: &[u8],
+    ) {
+        let length = HEADERS + bytes.len();
+        self.datagram_bytes += length;
+        if self.loss > 0.0 && self.rng.unit() < self.loss {
+            return;
+        }
+
+        let mut at = now;
+        for link in [self.uplinks.get_mut(&sender), self.downlinks.get_mut(&to)].into_iter().flatten() {
+            let Some(passed) = link.pass(at, length) else { return };
+            at = passed;
+        }
+        self.post(at, to, Delivery::Datagram { from, bytes: bytes.to_vec() });
     }
 
     /// Sends a parcel to a node.

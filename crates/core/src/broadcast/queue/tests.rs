@@ -4,6 +4,7 @@ use super::*;
 use crate::broadcast::{Broadcasts, SerfQueue};
 use crate::limits;
 use crate::member::{Versions, WireAddr};
+use crate::time::Instant;
 use crate::wire::message::Message;
 use crate::wire::serf::Batch;
 use proptest::prelude::*;
@@ -109,7 +110,7 @@ fn packet_message_count_fits_older_members() {
     let mut packets = Vec::new();
     while !broadcasts.is_empty() {
         let mut batch = Batch::default();
-        broadcasts.fill(1 << 16, &mut batch, |_| {});
+        broadcasts.fill(Instant::ORIGIN, 1 << 16, &mut batch, |_| {});
         packets.push(batch.len());
     }
     assert_eq!(packets, [127, 127, 46]);
@@ -125,7 +126,7 @@ fn most_transmitted_message_is_dropped_first() {
     for (number, token) in tokens.iter().enumerate() {
         broadcasts.push_serf(SerfQueue::Events, &encoded(2 + number, 1), Some(*token));
         if number + 1 == sent || number == 0 {
-            broadcasts.fill(1 << 20, &mut Batch::default(), |_| {});
+            broadcasts.fill(Instant::ORIGIN, 1 << 20, &mut Batch::default(), |_| {});
         }
     }
     assert_eq!(broadcasts.depth(SerfQueue::Events), limits::SERF_QUEUE);
@@ -162,7 +163,7 @@ fn new_messages_are_forwarded_separately_and_once() {
     broadcasts.push_serf(SerfQueue::Events, &encoded(9, 1), None);
     let ride = |broadcasts: &mut Broadcasts| {
         let mut batch = Batch::default();
-        broadcasts.fill(1000, &mut batch, |_| {});
+        broadcasts.fill(Instant::ORIGIN, 1000, &mut batch, |_| {});
         batch.len()
     };
     assert_eq!((broadcasts.has_unsent(), ride(&mut broadcasts)), (true, 0));

@@ -1,6 +1,7 @@
 //! User events: delivery, order and size.
 
 mod backpressure;
+mod bursts;
 mod delivery;
 mod large_events;
 mod ordering;
