@@ -148,9 +148,8 @@ pub const RPC_STREAMS: usize = 64;
 /// Records that wait for one subscription (rpc.md 5.3).
 pub const RPC_BACKLOG_RECORDS: usize = 512;
 
-/// Bytes by which one RPC connection or HTTP stream may be behind. The node releases up to 256 events of 64 KiB at once when a gap closes, and no
-/// client can read between them. The longest list of members fits too.
-pub const STREAM_BACKLOG_BYTES: usize = 17 << 20;
+/// Bytes by which one RPC connection or HTTP stream may be behind. The longest list of members fits.
+pub const STREAM_BACKLOG_BYTES: usize = 16 << 20;
 
 /// Bytes of records that wait for all clients with full access, and for all others: a few slow readers in the worst case.
 /// Without this bound, clients that subscribe and never read could fill a GiB.

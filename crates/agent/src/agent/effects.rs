@@ -255,6 +255,9 @@ impl Agent {
     /// Flushes everything that is buffered, and ends the process.
     fn exit(&mut self, status: u8, out: &mut Outbox) {
         self.deliver_events(out);
+        while let Some(event) = self.feed.pop(None, self.clock.now) {
+            self.send_to_clients(&event, out);
+        }
         self.log.finish(self.clock, out);
         self.send(handlers::Input::Close, out);
         self.send(instances::Input::Close, out);

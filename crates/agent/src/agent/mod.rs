@@ -9,6 +9,7 @@ use self::parts::{PartId, Parts};
 use self::sd_notify::Notifier;
 use self::ticks::Shared;
 use crate::api::consul::Consul;
+use crate::api::feed::Feed;
 use crate::api::http::Http;
 use crate::api::rpc::Rpc;
 use crate::cx::announced_prefixes::AnnouncedPrefixes;
@@ -82,6 +83,7 @@ pub struct Agent {
     rpc: Rpc,
     http: Http,
     consul: Consul,
+    feed: Feed,
 
     node_out: node_io::Outbox,
     /// Receiver of the reply to each command that the node has not answered.
@@ -225,6 +227,7 @@ impl Agent {
             rpc: Rpc::default(),
             http: Http::default(),
             consul: Consul::default(),
+            feed: Feed::default(),
             node_out: node_io::Outbox::new(),
             pending: BTreeMap::new(),
             next_command: 0,

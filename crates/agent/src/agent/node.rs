@@ -82,7 +82,30 @@ impl Agent {
     pub(super) fn deliver_events(&mut self, out: &mut Outbox) {
         while let Some(event) = self.undelivered_events.pop_front() {
             self.on_event(&event, out);
+            self.feed.push(event, self.clock.now);
+            self.feed_streams(out);
         }
+        // This input may have been a reader that has caught up, or the end of the wait for one.
+        self.feed_streams(out);
+    }
+
+    /// Gives the streams their next user events, until one has a step to read.
+    fn feed_streams(&mut self, out: &mut Outbox) {
+        let now = self.clock.now;
+        while !self.feed.is_empty() {
+            let behind_since = self.rpc.behind_since(now).max(self.http.behind_since(now));
+            let Some(event) = self.feed.pop(behind_since, now) else { return };
+            self.send_to_clients(&event, out);
+        }
+    }
+
+    pub(super) fn send_to_clients(&mut self, event: &Event, out: &mut Outbox) {
+        with_cx!(self, out, |cx| {
+            // On one connection, the log lines that led to an event come before the event.
+            self.rpc.pump_monitors(cx);
+            self.rpc.on_event(event, cx);
+            self.http.on_event(event, view!(self), cx);
+        });
     }
 
     pub(super) fn on_event(&mut self, event: &Event, out: &mut Outbox) {
@@ -126,12 +149,10 @@ impl Agent {
         if let Some(observer) = &mut self.observer {
             observer.on_event(event, &self.log);
         }
-        with_cx!(self, out, |cx| {
-            // On one connection, the log lines that led to an event come before the event.
-            self.rpc.pump_monitors(cx);
-            self.rpc.on_event(event, cx);
-            self.http.on_event(event, view!(self), cx);
-        });
+        // User events reach the clients through the feed.
+        if !matches!(event, Event::User { .. }) {
+            self.send_to_clients(event, out);
+        }
         if let Event::Members { kind, members } = event
             && !self.is_done()
         {

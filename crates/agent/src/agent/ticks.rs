@@ -43,6 +43,7 @@ impl Agent {
             self.http.deadline(),
             self.consul.deadline(&self.parts.discovery),
             self.rpc.deadline(),
+            self.feed.deadline(),
             self.state_files.deadline(),
         ])
     }

@@ -4,6 +4,7 @@
 
 mod access;
 pub mod consul;
+pub(crate) mod feed;
 pub(crate) mod http;
 mod listing;
 pub(crate) mod rpc;

@@ -151,7 +151,8 @@ fn a_client_that_does_not_read_loses_only_its_own_stream_but_not_to_one_burst() 
     let mut cluster = Cluster::new([config]);
     cluster.browse(0, 1, NEAR, &get("/v1/events"));
     cluster.hosts[0].drains = false;
-    let body = "x".repeat(65_000);
+    // JSON takes six bytes for each of these.
+    let body = "\u{1}".repeat(65_000);
     let request =
         format!("POST /v1/events/load HTTP/1.1\r\nHost: localhost\r\nContent-Length: 65000\r\n\r\n{body}");
     let fire = |cluster: &mut Cluster, conns: std::ops::Range<u64>| {
@@ -162,11 +163,16 @@ fn a_client_that_does_not_read_loses_only_its_own_stream_but_not_to_one_burst() 
     };
 
     // The events behind a gap are released within one input, so even the quickest client reads nothing between them.
-    let burst = villein_core::limits::EVENTS_UNDER_WAY as u64 + 1;
-    fire(&mut cluster, 100..100 + burst);
-    assert!(!cluster.hosts[0].closed.contains(&1));
+    let burst = villein_agent::limits::STREAM_BACKLOG_BYTES / (6 * body.len()) + 5;
+    fire(&mut cluster, 100..100 + burst as u64);
+    cluster.hosts[0].drains = true;
+    cluster.give(0, Input::Conn { conn: Conn::Http(1), event: ConnEvent::Drained });
+    assert_eq!(cluster.page(0, 1).matches("\"load\"").count(), burst);
 
-    fire(&mut cluster, 1000..1050);
+    cluster.hosts[0].drains = false;
+    fire(&mut cluster, 1000..1000 + burst as u64);
+    assert!(!cluster.hosts[0].closed.contains(&1), "it has a second to catch up");
+    cluster.pass(SECOND);
     assert!(cluster.hosts[0].closed.contains(&1));
     assert!(cluster.log_since(0, 0).contains("closed an HTTP event stream: the client is not reading it"));
     cluster.hosts[0].drains = true;

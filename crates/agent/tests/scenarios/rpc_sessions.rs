@@ -190,6 +190,8 @@ fn a_client_that_does_not_read_loses_the_latest_events_and_gets_the_rest_later()
         lab.request(2, 1, &event(&format!("e{number}")));
         lab.give(Input::Conn { conn: Conn::Rpc(2), event: ConnEvent::Drained });
     }
+    assert!(!lab.printed.contains("Dropping"), "it has a second to catch up");
+    lab.pass(Duration::from_secs(1));
     let line = "[WARN] agent.ipc: Dropping event to ipc.client: 127.0.0.1:40001 (1 so far)\n";
     assert_eq!(lab.printed.matches(line).count(), 1);
     let mut bytes = lab.take(1);
@@ -211,27 +213,73 @@ fn a_client_that_does_not_read_loses_the_latest_events_and_gets_the_rest_later()
 
 /// The events behind a gap are released within one input, so even the quickest client reads nothing between them.
 #[test]
-fn a_stream_has_room_for_all_events_that_can_wait_behind_a_gap() {
-    let mut config = config();
-    // Only the native dialect has long events.
-    config.node.native = true;
-    let mut lab = Lab::new(config);
-    lab.client(1);
-    lab.client(2);
-    lab.request(1, 5, &stream("user"));
-    lab.take(1);
+fn reader_that_keeps_up_gets_a_burst_beyond_its_backlog() {
+    const LONG: usize = villein_core::limits::LONG_EVENT - 1;
+    let long_burst = STREAM_BACKLOG_BYTES / LONG + 10;
+    for (subscription, burst, size) in [
+        (stream("user"), 3 * RPC_BACKLOG_RECORDS, 400),
+        (stream("user"), long_burst, LONG),
+        (Request::Watch, long_burst, LONG),
+    ] {
+        let mut config = config();
+        // Only the native dialect has long events.
+        config.node.native = true;
+        config.node.long_event_size_limit = LONG + 1;
+        let (mut lab, mut request) = (Lab::new(config), Vec::new());
+        lab.client(1);
+        lab.client(2);
+        subscription.encode(5, &mut request);
+        lab.client_sends(1, &request);
+        lab.take(1);
 
-    lab.drains = false;
-    let burst = villein_core::limits::EVENTS_UNDER_WAY + 1;
-    for _ in 0..burst {
-        let event = UserEvent { name: "e".into(), payload: Some(vec![b'x'; 65_000]), coalesce: false };
-        lab.request(2, 1, &Request::Event(event));
-        lab.give(Input::Conn { conn: Conn::Rpc(2), event: ConnEvent::Drained });
+        lab.drains = false;
+        for _ in 0..burst {
+            let event = UserEvent { name: "e".into(), payload: Some(vec![b'x'; size]), coalesce: false };
+            lab.request(2, 1, &Request::Event(event));
+            lab.give(Input::Conn { conn: Conn::Rpc(2), event: ConnEvent::Drained });
+        }
+
+        lab.drains = true;
+        lab.give(Input::Conn { conn: Conn::Rpc(1), event: ConnEvent::Drained });
+        assert_eq!(names(&records(&lab.take(1))).len(), burst, "{subscription:?}, {size} bytes");
     }
+}
 
-    lab.drains = true;
-    lab.give(Input::Conn { conn: Conn::Rpc(1), event: ConnEvent::Drained });
-    assert_eq!(names(&records(&lab.take(1))).len(), burst);
+#[test]
+fn stalled_reader_delays_other_streams_once_and_costs_them_nothing() {
+    let (stalled, reader, sender) = (1, 2, 3);
+    let mut lab = Lab::with_clients([stalled, reader, sender]);
+    for conn in [stalled, reader] {
+        lab.request(conn, 5, &stream("user"));
+        lab.take(conn);
+    }
+    lab.drains = false;
+    let read = |lab: &mut Lab| {
+        let mut count = 0;
+        loop {
+            lab.give(Input::Conn { conn: Conn::Rpc(reader), event: ConnEvent::Drained });
+            match names(&records(&lab.take(reader))).len() {
+                0 => return count,
+                more => count += more,
+            }
+        }
+    };
+    let burst = 2 * RPC_BACKLOG_RECORDS;
+    let fire = |lab: &mut Lab| {
+        for _ in 0..burst {
+            lab.request(sender, 1, &event("e"));
+            lab.give(Input::Conn { conn: Conn::Rpc(sender), event: ConnEvent::Drained });
+        }
+    };
+
+    fire(&mut lab);
+    let early = read(&mut lab);
+    assert!(early < burst, "{early}");
+    lab.pass(Duration::from_secs(1));
+    assert_eq!(early + read(&mut lab), burst);
+
+    fire(&mut lab);
+    assert_eq!(read(&mut lab), burst, "no time has passed");
 }
 
 #[test]
@@ -258,6 +306,7 @@ fn a_client_of_watch_misses_nothing_or_loses_its_connection() {
     assert_eq!(names(&records(&lab.take(1))).len(), 2 * RPC_BACKLOG_RECORDS);
     assert!(!lab.printed.contains(line));
     send(&mut lab, 300, 60_000);
+    lab.pass(Duration::from_secs(1));
     assert_eq!(lab.printed.matches(line).count(), 1);
 }
 
@@ -272,6 +321,7 @@ fn a_client_that_does_not_read_loses_no_member_events_to_others() {
         lab.request(2, 1, &event(&format!("e{number}")));
         lab.give(Input::Conn { conn: Conn::Rpc(2), event: ConnEvent::Drained });
     }
+    lab.pass(Duration::from_secs(1));
     assert!(lab.printed.contains("Dropping event to ipc.client"));
     lab.pass(Duration::from_secs(1));
     assert!(!lab::contains(&lab.take(1), b"member-join"));
@@ -625,6 +675,7 @@ fn unread_records_are_bounded_per_client_and_in_total() {
         lab.request(0, 1, &event("e"));
         lab.give(Input::Conn { conn: Conn::Rpc(0), event: ConnEvent::Drained });
     }
+    lab.pass(Duration::from_secs(1));
     let mut all = 0;
     lab.drains = true;
     for conn in 1..=READERS {

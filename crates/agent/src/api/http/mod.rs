@@ -358,6 +358,11 @@ impl Http {
         }
     }
 
+    /// The latest time at which a client fell a step behind its events, of those that have not caught up.
+    pub(crate) fn behind_since(&mut self, now: Instant) -> Option<Instant> {
+        self.sessions.values_mut().filter_map(|session| session.behind_since(now)).max()
+    }
+
     /// Sends the record with these fields to all streams, and keeps it for those that come back.
     pub(crate) fn publish(
         &mut self,

@@ -12,6 +12,7 @@ use super::request::Request;
 use super::response::{LAST_CHUNK, Response, piece, refuse};
 use super::transfer::{Framing, Transfer};
 use crate::api::access::Grant;
+use crate::api::feed::{Lag, STEP_BYTES, Unread};
 use crate::api::listing::{List, Listings};
 use crate::cx::Cx;
 use crate::cx::buffers::trim;
@@ -80,6 +81,7 @@ pub(crate) struct Session {
     /// The output that waits until the client has read more, and the bytes of it that are encoded.
     backlog: VecDeque<Output>,
     backlog_bytes: usize,
+    lag: Lag,
 }
 
 #[derive(Debug)]
@@ -155,6 +157,7 @@ impl Session {
             in_flight: 0,
             backlog: VecDeque::new(),
             backlog_bytes: 0,
+            lag: Lag::default(),
         }
     }
 
@@ -369,6 +372,18 @@ impl Session {
 
     pub(crate) fn is_streaming(&self) -> bool {
         matches!(self.doing, Activity::Streaming { .. } | Activity::Resuming { .. })
+    }
+
+    /// The time at which the client fell a step behind its events, if it has not caught up since.
+    pub(super) fn behind_since(&mut self, now: Instant) -> Option<Instant> {
+        let unread = if self.has_room() || !self.is_streaming() {
+            Unread::Little
+        } else if self.backlog_bytes >= STEP_BYTES {
+            Unread::Step
+        } else {
+            Unread::PartOfStep
+        };
+        self.lag.observe(unread, now)
     }
 
     fn has_room(&self) -> bool {

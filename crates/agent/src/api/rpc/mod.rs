@@ -436,6 +436,11 @@ impl Rpc {
         }
     }
 
+    /// The latest time at which a client fell a step behind its events, of those that have not caught up.
+    pub(crate) fn behind_since(&mut self, now: Instant) -> Option<Instant> {
+        self.sessions.values_mut().filter_map(|session| session.behind_since(now)).max()
+    }
+
     /// Bytes of records that may still wait on all connections of each [`class`].
     fn rooms(&self, settings: &Settings) -> [usize; 2] {
         let mut rooms = [RPC_BACKLOG_TOTAL; 2];

@@ -13,6 +13,7 @@ use super::revocation::Holdings;
 use super::streams::{Backlog, Monitor, Room, Stream};
 use super::watch::Watch;
 use crate::api::access::Need;
+use crate::api::feed::{Lag, STEP_BYTES, Unread};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::RequestId;
@@ -37,6 +38,9 @@ pub(super) const RPC_PIPELINE_BYTES: usize = 64 << 10;
 /// Member events that wait for one subscription. They may use more room than other records: a client that misses one has a wrong list of
 /// members from then on.
 const RPC_BACKLOG_MEMBER_RECORDS: usize = 2 * RPC_BACKLOG_RECORDS;
+
+/// Waiting records of one subscription that make a step of the feed. The other half is for queries, which do not wait.
+const STEP_RECORDS: usize = RPC_BACKLOG_RECORDS / 2;
 
 /// Queries that one connection may still answer. Each is kept until its deadline; the oldest are dropped first.
 const RPC_OPEN_QUERIES: usize = 4096;
@@ -91,6 +95,7 @@ pub(super) struct Session {
     pub(super) streams: BTreeMap<u64, Stream>,
     pub(super) monitor: Option<Monitor>,
     pub(super) watch: Option<Watch>,
+    lag: Lag,
     /// Whether the client has asked for work that must end when it disconnects, such as a command on other hosts or a lease.
     pub(super) has_commands: bool,
     pub(super) program: super::programs::Program,
@@ -127,6 +132,7 @@ impl Session {
             streams: BTreeMap::new(),
             monitor: None,
             watch: None,
+            lag: Lag::default(),
             has_commands: false,
             program: super::programs::Program::default(),
             held_calls: Vec::new(),
@@ -159,6 +165,21 @@ impl Session {
     /// Bytes of records that wait for the client to read.
     pub(super) fn backlog_bytes(&self) -> usize {
         self.streams.values().map(|stream| stream.backlog.bytes()).sum::<usize>() + self.answers.bytes()
+    }
+
+    /// The time at which the client fell a step behind its events, if it has not caught up since.
+    pub(super) fn behind_since(&mut self, now: Instant) -> Option<Instant> {
+        let is_subscribed = self.watch.is_some() || !self.streams.is_empty();
+        let unread = if self.has_room() || !is_subscribed {
+            Unread::Little
+        } else if self.output.unread() + self.backlog_bytes() >= STEP_BYTES
+            || self.streams.values().any(|stream| stream.backlog.len() >= STEP_RECORDS)
+        {
+            Unread::Step
+        } else {
+            Unread::PartOfStep
+        };
+        self.lag.observe(unread, now)
     }
 
     fn room(&self, all: usize) -> Room {

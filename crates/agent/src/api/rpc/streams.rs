@@ -65,6 +65,11 @@ impl Backlog {
         self.records.is_empty()
     }
 
+    /// Number of waiting records.
+    pub(super) fn len(&self) -> usize {
+        self.records.len()
+    }
+
     /// Bytes of the waiting records.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
