@@ -32,7 +32,7 @@ pub(super) struct Agent<'a> {
 impl Agent<'_> {
     pub(super) fn connect(args: &Options) -> Result<Agent<'_>, Failure> {
         let mut client = connect_without_secrets(&args.rpc)?;
-        let catalog = Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;
+        let catalog = Catalog::of_own_host(&mut client).map_err(failed("Error retrieving members"))?;
         let own = catalog.members.iter().find(|member| catalog.stat("agent", "name") == Some(&member.name));
         let is_villein = AgentKind::of(&catalog.stats) == AgentKind::Current;
         let Some((name, address)) =
@@ -50,7 +50,8 @@ impl Agent<'_> {
 
     /// The instances on this host.
     pub(super) fn instances(&mut self) -> Result<Vec<LocalInstance>, Failure> {
-        let catalog = self.catalog()?;
+        let catalog = self
+            .request(|client| Catalog::of_own_host(client).map_err(failed("Error retrieving instances")))?;
         Ok(catalog.services.on(&self.name).map(|one| LocalInstance::of(one, &catalog)).collect())
     }
 
@@ -99,7 +100,7 @@ impl Agent<'_> {
         let (began, mut first_answer) = (Instant::now(), None);
         while began.elapsed() < self.args.timeout {
             if let Ok(mut client) = connect_without_secrets(&self.args.rpc)
-                && let Ok(catalog) = Catalog::fetch(&mut client, &[])
+                && let Ok(catalog) = Catalog::of_own_host(&mut client)
                 && catalog.incomplete.is_empty()
                 && (catalog.services.on(&self.name).next().is_some()
                     || first_answer.get_or_insert_with(Instant::now).elapsed() > DISCOVERY)

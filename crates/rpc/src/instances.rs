@@ -5,18 +5,39 @@ use crate::table::records;
 use crate::text::Text;
 use std::collections::BTreeMap;
 
+/// Values of [`InstancesOf::scope`]. With any but [`MEMBERS`](scope::MEMBERS), the reply has only some members: those that
+/// the request selects, the agent's own, and the leaders of duties.
+pub mod scope {
+    /// Selects the hosts of the request's services.
+    pub const PROVIDERS: &str = "providers";
+    /// Selects no further member.
+    pub const OWN_HOST: &str = "own-host";
+    /// Selects the services of the agent's host, and their hosts.
+    pub const OWN_SERVICES: &str = "own-services";
+    /// Selects no further member, and asks for the names of all services.
+    pub const NAMES: &str = "names";
+    /// Selects all members, and no instance.
+    pub const MEMBERS: &str = "members";
+}
+
 records! {
     derive(Debug, Eq);
 
-    /// Body of `instances`.
+    /// Body of `instances` and `resolve`. `resolve` reads only `services`, and so does an agent of 0.9.
     pub struct InstancesOf {
         /// Names of the services that are wanted; empty for all.
         pub services: Vec<Text> = "Services",
+        /// One of the constants in [`scope`]; empty for all members.
+        pub scope: Text = "Scope" unless "",
+        /// With a scope, also selects these members.
+        pub nodes: Vec<Text> = "Nodes" unless Vec::<Text>::new(),
+        /// With a scope, also selects the members that have an instance with this ID.
+        pub id: Text = "ID" unless "",
     }
 
     /// Body of the reply to `instances`.
     pub struct Instances {
-        /// All members. Their tags carry further instances.
+        /// The selected members. Their tags carry further instances.
         pub members: Vec<Member> = "Members",
         /// The instances of the catalog, sorted by member.
         pub instances: Vec<Listed> = "Instances",
@@ -32,6 +53,10 @@ records! {
         pub expelled: Vec<Text> = "Expelled",
         /// Where agents listen with TLS.
         pub https: Vec<HttpsListener> = "HTTPS",
+        /// With [`scope::NAMES`]: the services that have a backend, in each of their spellings.
+        pub names: Vec<Text> = "Names" unless Vec::<Text>::new(),
+        /// With that scope: the other services, such as those without a port.
+        pub other_names: Vec<Text> = "OtherNames" unless Vec::<Text>::new(),
     }
 
     /// An address at which an agent listens with TLS.

@@ -180,7 +180,7 @@ stream!(ServiceWatch, Vec<Instance>, |client, id, _| client.services.next(id));
 
 /// The request for the instances of a service.
 pub(crate) fn request(service: &str) -> Request {
-    Request::Resolve(InstancesOf { services: vec![service.into()] })
+    Request::Resolve(InstancesOf { services: vec![service.into()], ..InstancesOf::default() })
 }
 
 /// Reads the reply to it: the instances, and why those of other members may be missing.

@@ -47,6 +47,7 @@ mod revocation;
 mod routed_sites;
 mod rpc_sessions;
 mod rpc_transcripts;
+mod selections;
 mod send_failures;
 mod service_view;
 mod services;

@@ -77,22 +77,21 @@ fn ask_briefly(rpc: RpcArgs, sources: &'static [Source]) -> Vec<Text> {
 
 /// The names for which the agent need not ask all voters.
 fn known_to_agent(client: &mut Client, sources: &[Source]) -> Result<Vec<Text>, RpcError> {
-    if sources == [Source::Hosts] {
-        return Ok(client.members()?.into_iter().map(|member| member.name).collect());
-    }
-
     if sources == [Source::Jobs] {
         return Ok(super::jobs::fetch(client)?.jobs.into_iter().map(|job| job.name).collect());
     }
 
-    let catalog = Catalog::fetch(client, &[])?;
     let mut names = Vec::new();
     if sources.contains(&Source::Hosts) {
-        names.extend(catalog.members.iter().map(|member| member.name.clone()));
+        names.extend(client.members()?.into_iter().map(|member| member.name));
     }
+    if sources == [Source::Hosts] {
+        return Ok(names);
+    }
+
+    let catalog = Catalog::of_names(client)?;
     if sources.contains(&Source::Services) {
-        let hosts = catalog.members.iter().filter_map(|member| catalog.services.provider(&member.name));
-        names.extend(hosts.flat_map(|host| host.all_instances()).map(|one| Text::from(one.service().0)));
+        names.extend(catalog.service_names().map(Text::from));
     }
     if sources.contains(&Source::Duties) {
         names.extend(catalog.leaders.iter().map(|leader| leader.duty.clone()));

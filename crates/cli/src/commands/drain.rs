@@ -128,10 +128,12 @@ fn waiting_for(heading: &str, blockers: &[Finding]) -> Option<String> {
 /// Rejects a list of targets unless this host has them all, and warns of what the drain cannot do. Returns `None` if the
 /// agent does not say who it is.
 fn look_ahead(client: &mut Client, args: &DrainArgs, named: &[Target]) -> Result<Option<Agent>, Failure> {
+    // Only the warning of a forced drain depends on the instances of other hosts.
+    let fetch = if args.force && !args.off { Catalog::of_own_services } else { Catalog::of_own_host };
     let began = Instant::now();
     loop {
         // If this fails, so does the drain itself, with a better message.
-        let Ok(catalog) = Catalog::fetch(client, &[]) else { return Ok(None) };
+        let Ok(catalog) = fetch(client) else { return Ok(None) };
         let Some(host) = catalog.stat("agent", "name") else { return Ok(None) };
         let targets = &as_listed(named, &catalog);
         let (all, own) = (catalog.services.of(&[]), catalog.services.provider(host));

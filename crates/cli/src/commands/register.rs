@@ -2,14 +2,14 @@
 
 use std::io::Write;
 
-use villein_client::catalog::Catalog;
+use villein_client::catalog::{Catalog, scoped};
 use villein_client::{
     Failure, Outcome, OwnerCheck, connect, connect_quietly_with, connect_without_secrets, failed, warn,
 };
 use villein_model::problem::listed;
 use villein_model::remedy::argument;
 use villein_model::text::escape;
-use villein_rpc::instances::{Deregister, Register, RegisterCheck};
+use villein_rpc::instances::{Deregister, InstancesOf, Register, RegisterCheck, scope};
 use villein_rpc::response::TextMap;
 use villein_rpc::{Request, Text};
 
@@ -56,8 +56,9 @@ pub(crate) fn register(args: &RegisterArgs, out: &mut impl Write) -> Outcome {
     let id = if args.id.is_empty() { String::new() } else { format!(" as instance {}", args.id) };
     let port = args.port.map_or_default(|port| format!(" on port {port}"));
     let done = format!("Registered service {}{port}{id}.", args.service);
+    let own = InstancesOf { services: vec![args.service.clone()], ..scoped(scope::OWN_HOST) };
     // If this fails, so does the registration, with a better message.
-    let before = Catalog::fetch(&mut connect(&args.rpc)?, std::slice::from_ref(&args.service)).ok();
+    let before = Catalog::select(&mut connect(&args.rpc)?, own).ok();
     let replaced = before.and_then(|catalog| replaced_port(&catalog, &request));
     perform(&args.rpc, &Request::Register(request), "Error registering the instance")?;
     if let Some(port) = replaced {
@@ -90,7 +91,8 @@ fn replaced_port(catalog: &Catalog, new: &Register) -> Option<u16> {
 
 /// Says where an instance is that this host does not have, or else which IDs it has.
 fn whereabouts(rpc: &RpcArgs, id: &Text) -> Option<String> {
-    let catalog = Catalog::fetch(&mut connect_quietly_with(rpc, OwnerCheck::ForToken)?, &[]).ok()?;
+    let request = InstancesOf { id: id.clone(), ..scoped(scope::OWN_HOST) };
+    let catalog = Catalog::select(&mut connect_quietly_with(rpc, OwnerCheck::ForToken)?, request).ok()?;
     let own = catalog.services.provider(catalog.stat("agent", "name")?);
     let own: Vec<Text> =
         own.iter().flat_map(|host| host.all_instances()).map(|one| one.id().into()).collect();
@@ -136,10 +138,12 @@ pub(crate) fn deregister(args: &DeregisterArgs, out: &mut impl Write) -> Outcome
 
 /// The service of this host's instance with this ID, if it has no other instance. Only backends can vanish.
 fn service_of_last_instance(rpc: &RpcArgs, id: &Text) -> Option<Text> {
-    let catalog = Catalog::fetch(&mut connect_quietly_with(rpc, OwnerCheck::ForToken)?, &[]).ok()?;
+    let mut client = connect_quietly_with(rpc, OwnerCheck::ForToken)?;
+    let catalog = Catalog::of_own_host(&mut client).ok()?;
     let own = catalog.services.on(catalog.stat("agent", "name")?).find(|one| *id == *one.id())?;
     let service = Text::from(own.service().0);
-    let count = catalog.services.all().filter(|one| one.service().is(&*service)).count();
+
+    let count = Catalog::of_services(&mut client, &[&service]).ok()?.services.named(&service).count();
     (count == 1).then_some(service)
 }
 

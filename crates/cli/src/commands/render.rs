@@ -3,42 +3,36 @@
 
 mod addresses;
 mod entries;
+mod inputs;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Seek, Write};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
-use villein_client::catalog::Catalog;
-use villein_client::{
-    Failure, Outcome, OwnerCheck, connect, connect_quietly_with, connect_without_secrets, failed, warn,
-};
+use villein_client::{Failure, Outcome, connect, connect_without_secrets, failed, is_current, warn};
 use villein_config::entry::file::{self, ANY, MODE, PRIVATE_MODE, Plan};
 use villein_host::fs::{file_ops, files};
-use villein_model::host::Host;
 use villein_model::io::ChildStatus;
 use villein_model::io::processes::Observation;
-use villein_model::render::extras::{Extras, Lookup, Values};
-use villein_model::render::selector::{Choice, choose, omit_expelled};
+use villein_model::render::selector::Choice;
 use villein_model::render::template::Template;
 use villein_model::render::{Form, OWN_PORT};
 use villein_model::text::escape;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use villein_agent::cx::child::timeout::failure;
 use villein_agent::features::files::update::{
     Change, Decision, Event, Program, Purpose, Rendered, Step, Target, Task, Update, Wanted,
 };
 use villein_core::time::Instant;
-use villein_rpc::kv::{KvReply, KvRequest};
+use villein_rpc::Text;
 use villein_rpc::request::MemberFilter;
-use villein_rpc::response::{Member, incomplete};
-use villein_rpc::{Client, Text};
 
-use super::rtt::distance_of;
+use self::inputs::Inputs;
 use super::{for_stderr, tag_filter};
 use crate::args::RenderArgs;
+
+const FETCHING: &str = "Error retrieving members";
 
 pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     if target(args).is_some_and(|path| path.as_os_str().is_empty()) {
@@ -50,51 +44,18 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     let filter = member_filter(args, &form)?;
     let has_values = matches!(&form, Form::Template(template) if template.reads_values());
     let mut client = if has_values { connect(&args.rpc) } else { connect_without_secrets(&args.rpc) }?;
-    let choice = |service| {
-        Choice::new(&filter, service)
-            .map_err(|why| Failure::Message(format!("Error retrieving members: {why}").into()))
-    };
-    let more: Vec<Choice> =
-        args.services.iter().skip(1).map(|service| choice(Some(service))).collect::<Result<_, _>>()?;
-    let choice = choice(args.services.first())?;
-    let catalog = Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;
-    let name = catalog.stat("agent", "name").cloned().unwrap_or_default();
+    let choices = choices(args, &filter)?;
     if let Form::Template(template) = &form
         && target(args).is_none()
-        && villein_rpc::AgentKind::of(&catalog.stats) == villein_rpc::AgentKind::Current
+        && is_current(&mut client).map_err(failed(FETCHING))?
     {
         entries::warn_of_other_settings(Path::new(&template.name), args);
     }
-    let leaders = leaders(&catalog);
-    let Catalog { mut members, services, expelled, https, incomplete: doubt, stats, .. } = catalog;
-    if !doubt.is_empty() && doubt != incomplete::FIRST {
-        let why =
-            b"The member list is incomplete: this agent has not joined yet, is partitioned, or is leaving.";
-        return Err(Failure::Remark(why.to_vec()));
-    }
 
-    let me = members.iter().find(|member| member.name == name).cloned().unwrap_or_default();
-    if matches!(form, Form::Hosts { .. }) && args.status.is_empty() {
-        omit_departed(&mut members, args);
+    let Inputs { chosen, extras, me, unresolved } = Inputs::fetch(&mut client, args, &form, &choices)?;
+    for why in unresolved {
+        warn(&for_stderr(&format!("skipped: {why}")));
     }
-    // Each distance is a request of its own.
-    let wants_rtt = matches!(&form, Form::Template(template) if template.text.contains("rtt_ms"));
-    let mut rtt_ms = |other: &Text| wants_rtt.then(|| distance_of(&mut client, &name, other)).flatten();
-    let mut chosen = choose(&choice, &form, &members, &services, &mut rtt_ms);
-    chosen.members.extend(
-        more.iter().flat_map(|choice| choose(choice, &form, &members, &services, &mut rtt_ms).members),
-    );
-    omit_expelled(&mut chosen, &form, &expelled);
-    let me = Host { member: me, rtt_ms: rtt_ms(&name) };
-    let mut extras = Extras::new(leaders, &choice, &form, &members, &services);
-    extras.https = https;
-    extras.mirrored = entries::mirrored(&form, args).map_err(refused)?;
-    if has_values {
-        fetch_values(&mut client, &mut extras, |extras| drop(extras.render(&form, &chosen, &me, None)))?;
-    }
-    addresses::fetch(&mut extras, &chosen, &stats, &me, |extras| {
-        drop(extras.render(&form, &chosen, &me, None));
-    });
     let make = |now: Option<&[u8]>| {
         let contents = extras.render(&form, &chosen, &me, now)?;
         for why in contents.left_out.iter().chain(extras.invalid_keys().values()) {
@@ -113,6 +74,16 @@ pub(crate) fn run(args: &RenderArgs, out: &mut impl Write) -> Outcome {
     deliver(args, has_values, make, out)
 }
 
+/// One choice for each service, or one of members if none is named.
+fn choices(args: &RenderArgs, filter: &MemberFilter) -> Result<Vec<Choice>, Failure> {
+    let mut services: Vec<Option<&Text>> = args.services.iter().map(Some).collect();
+    if services.is_empty() {
+        services.push(None);
+    }
+    let all: Result<_, String> = services.into_iter().map(|service| Choice::new(filter, service)).collect();
+    all.map_err(|why| Failure::Message(format!("{FETCHING}: {why}").into()))
+}
+
 fn member_filter(args: &RenderArgs, form: &Form) -> Result<MemberFilter, Failure> {
     let status = match &*args.status {
         b"" => form.usual_status().into(),
@@ -120,33 +91,6 @@ fn member_filter(args: &RenderArgs, form: &Form) -> Result<MemberFilter, Failure
         status => status.into(),
     };
     Ok(MemberFilter { tags: tag_filter(&args.tags)?, status, name: args.name.clone() })
-}
-
-/// Renders until the template has all the values that it reads. They are fetched with this user's permissions.
-fn fetch_values(client: &mut Client, extras: &mut Extras, render: impl Fn(&Extras)) -> Outcome {
-    let mut known = BTreeMap::<Lookup, KvReply>::new();
-    loop {
-        let mut table = Values::default();
-        for (lookup, reply) in &known {
-            table.insert(lookup.clone(), reply.entries.iter().map(|entry| (&*entry.key, &*entry.value)));
-        }
-        let table = extras.values.insert(Arc::new(table)).clone();
-        render(extras);
-        let missing: Vec<Lookup> =
-            table.used().into_iter().filter(|lookup| !known.contains_key(lookup)).collect();
-        if missing.is_empty() {
-            return Ok(());
-        }
-        for lookup in missing {
-            let (action, key) = match &lookup {
-                Lookup::Key(key) => ("get", key.as_str()),
-                Lookup::Tree(prefix) => ("get-tree", prefix.as_str()),
-            };
-            let request =
-                KvRequest { action: action.into(), key: key.into(), is_stale: true, ..KvRequest::default() };
-            known.insert(lookup, super::kv::call(client, request)?);
-        }
-    }
 }
 
 /// Prints the result, or writes its file. `make` gets the file's present contents.
@@ -178,25 +122,6 @@ fn deliver(
         Change::None => writeln!(out, "{} is up to date", path.display())?,
     }
     Ok(())
-}
-
-/// The leaders of all duties, as templates get them.
-fn leaders(catalog: &Catalog) -> Vec<(String, Host)> {
-    let hosts = catalog.leaders.iter().filter_map(|leader| {
-        let member = catalog.members.iter().find(|member| member.name == leader.node)?.clone();
-        Some((leader.duty.to_string(), Host { member, rtt_ms: None }))
-    });
-    hosts.collect()
-}
-
-/// Removes the members that have left for good, as the agent does for its own hosts files.
-fn omit_departed(members: &mut Vec<Member>, args: &RenderArgs) {
-    let has_left = |member: &Member| member.status == "left";
-    // Serf closes the connection at this request. With it, every leave counts as final.
-    let client =
-        members.iter().any(has_left).then(|| connect_quietly_with(&args.rpc, OwnerCheck::ForToken)).flatten();
-    let returning = client.and_then(|mut client| client.returning().ok()).unwrap_or_default();
-    members.retain(|member| !has_left(member) || returning.contains(&member.name));
 }
 
 fn refused(why: impl AsRef<str>) -> Failure {

@@ -1,17 +1,17 @@
 //! `services`: lists the services of all hosts.
 
-use std::io::Write;
+use std::io::{self, BufWriter, Write};
 
 use villein_agent::client::instance_filter::{InstanceFilter, states};
-use villein_client::catalog::Catalog;
+use villein_client::catalog::{Catalog, scoped};
 use villein_client::{Failure, Outcome, connect_without_secrets, failed, warn};
 use villein_model::render::instances::{self, Reasons};
 use villein_model::service::job::{Job, JobState};
-use villein_model::service::{Health, Instance, ServiceName, is_name};
+use villein_model::service::{Health, Instance, ServiceName, Services, is_name};
 use villein_model::text::escape;
 use villein_model::text::suggest::nearest;
-use villein_rpc::instances::Dismiss;
-use villein_rpc::{Request, Text};
+use villein_rpc::instances::{Dismiss, InstancesOf, scope};
+use villein_rpc::{Client, Request, Text};
 
 use super::{Format, members, output_format, register, tag_filter, unknown_member};
 use crate::args::{ServicesArgs, is_bare_tag};
@@ -20,6 +20,8 @@ use crate::terminal::{Colour, Terminal};
 
 /// Maximum hosts listed by name per port, unless the command line selects services or instances.
 const NAMED: usize = 4;
+
+const FETCHING: &str = "Error retrieving members";
 
 const NO_SERVICES: &str = "No services are registered. Define them under 'services' in a host's configuration, \
                            label a container, or run 'villein register'.";
@@ -31,11 +33,7 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
     }
     let (filter, states) = filters(args)?;
     let mut client = connect_without_secrets(&args.rpc)?;
-    let Catalog { members, services, incomplete, .. } =
-        Catalog::fetch(&mut client, &[]).map_err(failed("Error retrieving members"))?;
-    if let Some(why) = args.nodes.iter().find_map(|name| unknown_member(&members, name)) {
-        return Err(Failure::Remark(why.into()));
-    }
+    let Catalog { services, incomplete, .. } = fetch(&mut client, args)?;
     let named = services.of(&args.words);
     let selected: Vec<_> = named.iter().copied().filter(|one| filter.matches(*one)).collect();
     let all: Vec<_> =
@@ -48,11 +46,17 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
     let lists_jobs =
         format == Format::Text && terminal.is_some() && args.words.is_empty() && !has_filter(args);
     let jobs = if lists_jobs { Job::all(&services) } else { Vec::new() };
+
+    // The messages about what is missing depend on the services that were not fetched.
+    let unserved: Vec<&Text> = args.words.iter().filter(|name| !serves(&selected, name)).collect();
+    let mut offered = Vec::new();
+    if all.is_empty() || !unserved.is_empty() {
+        let names = Catalog::of_names(&mut client).map_err(failed(FETCHING))?;
+        offered.extend(names.backend_names().map(str::to_owned));
+    }
+
     match format {
-        Format::Json => {
-            let all: Vec<_> = all.iter().map(|one| instances::json(*one, &reasons)).collect();
-            writeln!(out, "{}", serde_json::json!({"services": all}))?;
-        }
+        Format::Json => write_json(&all, &reasons, out)?,
         Format::Text if all.is_empty() && jobs.is_empty() => {}
         Format::Text => {
             let mut rows = rows(&all, &reasons, !args.words.is_empty() || has_filter(args), terminal);
@@ -61,7 +65,8 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
         }
     }
     members::incomplete_warning(&incomplete).into_iter().for_each(warn);
-    if all.is_empty() && !named.is_empty() {
+    let has_instances = if args.words.is_empty() { !offered.is_empty() } else { !named.is_empty() };
+    if all.is_empty() && has_instances {
         warn("No instance matches the filters.");
     } else if all.is_empty() && jobs.is_empty() && args.words.is_empty() {
         warn(NO_SERVICES);
@@ -70,27 +75,60 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
         warn_of_other_states(&selected);
     }
 
-    let mut outcome = Ok(());
-    let serves = |among: &[Instance<'_>], name: &Text| {
-        among.iter().any(|one| one.service().is(name) && one.health.gets_traffic())
-    };
-    let is_unlisted = |name: &Text| {
-        let mut hosts = members.iter().filter_map(|member| services.provider(&member.name));
-        !named.iter().any(|one| one.service().is(name))
-            && hosts.any(|host| host.all_instances().any(|one| one.service().is(name)))
-    };
-    for name in args.words.iter().filter(|name| !serves(&selected, name)) {
-        let offered: Vec<&str> = services.all().map(|one| one.service().0).collect();
-        if serves(&named, name) {
-            warn(&format!("The service '{name}' has healthy instances, but none matches the filters."));
-        } else if is_unlisted(name) {
-            warn(&unlisted(name));
-        } else {
-            warn(&unavailable(&escape::line(name), &offered));
-        }
-        outcome = Err(Failure::AlreadyReported);
+    for name in &unserved {
+        warn(&why_unserved(name, &services, &offered));
     }
-    outcome
+    if unserved.is_empty() { Ok(()) } else { Err(Failure::AlreadyReported) }
+}
+
+/// Fetches the services that the command line names, or else the hosts that it names, or else everything.
+fn fetch(client: &mut Client, args: &ServicesArgs) -> Result<Catalog, Failure> {
+    let request = if args.words.is_empty() && args.nodes.is_empty() {
+        InstancesOf::default()
+    } else {
+        InstancesOf { services: args.words.clone(), nodes: args.nodes.clone(), ..scoped(scope::PROVIDERS) }
+    };
+    let catalog = Catalog::select(client, request).map_err(failed(FETCHING))?;
+
+    // Only a suggestion needs all members.
+    if args.nodes.iter().any(|name| catalog.members.iter().all(|member| member.name != *name)) {
+        let members = client.members().map_err(failed(FETCHING))?;
+        if let Some(why) = args.nodes.iter().find_map(|name| unknown_member(&members, name)) {
+            return Err(Failure::Remark(why.into()));
+        }
+    }
+    Ok(catalog)
+}
+
+/// Writes one instance at a time, because a tree of all would take twenty times the memory of its text.
+fn write_json(all: &[Instance<'_>], reasons: &Reasons, out: &mut impl Write) -> io::Result<()> {
+    let mut out = BufWriter::new(out);
+    out.write_all(br#"{"services":["#)?;
+    for (at, one) in all.iter().enumerate() {
+        if at > 0 {
+            out.write_all(b",")?;
+        }
+        serde_json::to_writer(&mut out, &instances::json(*one, reasons))?;
+    }
+    out.write_all(b"]}\n")?;
+    out.flush()
+}
+
+fn serves(among: &[Instance<'_>], name: &Text) -> bool {
+    among.iter().any(|one| one.service().is(name) && one.health.gets_traffic())
+}
+
+/// Explains why the list has no healthy instance of a service. `offered` has all services with a backend.
+fn why_unserved(name: &Text, services: &Services, offered: &[String]) -> String {
+    let backends: Vec<Instance<'_>> = services.named(name).collect();
+    let mut instances = services.providers_of(name).flat_map(|host| host.all_instances());
+    if serves(&backends, name) {
+        format!("The service '{name}' has healthy instances, but none matches the filters.")
+    } else if backends.is_empty() && instances.any(|one| one.service().is(name)) {
+        unlisted(name)
+    } else {
+        unavailable(&escape::line(name), &offered.iter().map(String::as_str).collect::<Vec<_>>())
+    }
 }
 
 /// In a pipe, all instances without traffic are marked `out:`, so people expect `-state=out` to select them.
@@ -246,7 +284,7 @@ fn job_row(job: &Job<'_>) -> Vec<(String, Option<Colour>)> {
 mod tests {
     use super::*;
     use villein_core::catalog::Lists;
-    use villein_model::service::{SERVICES, Services};
+    use villein_model::service::SERVICES;
     use villein_rpc::response::Member;
 
     #[test]

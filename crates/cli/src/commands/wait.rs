@@ -53,7 +53,7 @@ pub(crate) fn run(args: &WaitArgs, out: &mut impl Write) -> Outcome {
                 .map(|listing| listing.members.len())
         } else {
             // The agent does not know that tags of a service count too.
-            ask(&mut client, args, |client| Catalog::fetch(client, &args.services))
+            ask(&mut client, args, |client| Catalog::of_services(client, &args.services))
                 .map(|catalog| fewest_healthy(&choices, &catalog))
         };
         if let Ok(count) = counted

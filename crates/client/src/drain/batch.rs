@@ -41,7 +41,7 @@ impl<'a> Batch<'a> {
         while_waiting: impl Fn(&Order) -> T,
     ) -> Result<Batch<'a>, Failure> {
         // Without the catalog, each order has its own barrier.
-        let catalog = if orders.len() > 1 { Catalog::fetch(client, &[]).ok() } else { None };
+        let catalog = if orders.len() > 1 { Catalog::of_own_host(client).ok() } else { None };
 
         let mut batch = Batch { ended: Vec::new(), refusal: None };
         let mut begun = Vec::new();

@@ -131,7 +131,7 @@ pub fn drain_all<T>(
     }
 
     // Hosts that drain a backend at the same time know of each other by now.
-    let catalog = (agent.has_external_target.then(|| Catalog::fetch(client, &[])).transpose())
+    let catalog = (agent.has_external_target.then(|| Catalog::of_own_services(client)).transpose())
         .map_err(failed("Error checking the other hosts that declare the backend"))?;
 
     let mut unconfirmed = Vec::new();

@@ -79,7 +79,7 @@ pub fn release(client: &mut Client, reservation: Option<&Reservation>) {
 
 /// An earlier drain keeps its reservation until all members know of it. So each is either among the earlier ones, or in the catalog.
 fn evaluate(client: &mut Client, margin: &Margin, targets: &[Target]) -> Result<Reservation, Failure> {
-    let catalog = Catalog::fetch(client, &[]).map_err(failed(CHECKING))?;
+    let catalog = Catalog::of_own_services(client).map_err(failed(CHECKING))?;
     let targets = &super::as_listed(targets, &catalog)[..];
     let all = catalog.services.of(&[]);
     let host = catalog.stat("agent", "name").cloned().unwrap_or_default();
@@ -176,7 +176,7 @@ impl Reservation {
         });
         let Some(needs_vote) = confirmed else { return Ok(()) };
 
-        let catalog = Catalog::fetch(client, &[]).map_err(failed(CHECKING))?;
+        let catalog = Catalog::of_services(client, &self.services).map_err(failed(CHECKING))?;
         let all = catalog.services.of(&[]);
         let is_served = |service: &&String| {
             all.iter().any(|one| one.health.gets_traffic() && one.service().is(service.as_bytes()))

@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use villein_rpc::instances::HttpsListener;
 use villein_rpc::response::Member;
-pub use villein_template::{Lookup, Values};
-use villein_template::{Names, Reads};
+use villein_template::Reads;
+pub use villein_template::{Lookup, Names, Values};
 
 /// The sources of the variables `leaders` and `all_instances`.
 #[derive(Clone, Debug, Default)]
@@ -52,18 +52,7 @@ pub struct AnyInstance {
 }
 
 impl Extras {
-    /// Adds the instances that the expressions match, if the form asks for them.
-    pub fn new(
-        leaders: Vec<(String, Host)>,
-        choice: &Choice,
-        form: &Form,
-        members: &[Member],
-        services: &Services,
-    ) -> Extras {
-        Extras::of_services(&Names::all(), leaders, choice, form, members, services)
-    }
-
-    /// The same, for a template that reads only the services with these names.
+    /// Adds the instances of the services with these names that the expressions match, if the form asks for them.
     pub fn of_services(
         names: &Names,
         leaders: Vec<(String, Host)>,

@@ -113,7 +113,8 @@ pub(super) fn json(value: &serde_json::Value) -> Vec<u8> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use super::selector::{Choice, Chosen, choose};
+    use super::extras::Names;
+    use super::selector::{Choice, Chosen, choose_services};
     use super::{Form, Host};
     use crate::service::Services;
     use std::net::IpAddr;
@@ -122,7 +123,8 @@ pub(crate) mod tests {
 
     /// Chooses by the tags of the members alone.
     pub(crate) fn chosen(choice: &Choice, form: &Form, members: &[Member]) -> Chosen {
-        choose(choice, form, members, &Services::of_records(members, &Lists::default()), |_| None)
+        let services = Services::of_records(members, &Lists::default());
+        choose_services(&Names::all(), choice, form, members, &services, |_| None)
     }
 
     /// A live member, as formats get it.

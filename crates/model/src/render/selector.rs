@@ -162,18 +162,7 @@ fn counted(member: &Member) -> Host {
 }
 
 /// Chooses for a file of this form. Templates and targets list instances, and the other forms hosts. `rtt_ms` gives the
-/// distance to a member.
-pub fn choose(
-    choice: &Choice,
-    form: &Form,
-    members: &[Member],
-    services: &Services,
-    rtt_ms: impl FnMut(&Text) -> Option<f64>,
-) -> Chosen {
-    choose_services(&Names::all(), choice, form, members, services, rtt_ms)
-}
-
-/// The same, for a template that reads only the services with these names.
+/// distance to a member. A template gets only the services with these `names`.
 pub fn choose_services(
     names: &Names,
     choice: &Choice,

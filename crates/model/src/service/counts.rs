@@ -111,6 +111,11 @@ impl ServiceCount {
         !self.has_had_result
     }
 
+    /// Its name, as each of its hosts spells it.
+    pub fn spellings(&self) -> impl Iterator<Item = &str> {
+        self.by_spelling.iter().map(|(spelling, _)| spelling.as_str())
+    }
+
     pub fn has_several_spellings(&self) -> bool {
         self.by_spelling.len() > 1
     }

@@ -125,6 +125,19 @@ impl Services {
         counts
     }
 
+    /// The services that have instances but no [backend](Instance::is_backend), each as its first host spells it.
+    pub fn without_backends(&self) -> Vec<&str> {
+        let mut names = Vec::new();
+        for key in self.hosts.keys() {
+            if str::from_utf8(key).is_ok_and(|name| self.counts.get(name).is_some()) {
+                continue;
+            }
+            let mut instances = self.providers_of(key).flat_map(|host| host.all_instances());
+            names.extend(instances.find(|one| one.service().is(key)).map(|one| one.service().0));
+        }
+        names
+    }
+
     /// The [backends](Instance::is_backend) of one service, sorted by host.
     pub fn named<'a>(&'a self, service: &[u8]) -> impl Iterator<Item = Instance<'a>> {
         self.providers_of(service)

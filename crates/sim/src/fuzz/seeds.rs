@@ -263,7 +263,8 @@ fn of_registrations() -> Vec<Seed> {
         let register = Register { name, id, port: 8080, check, address, tags, ttl, ..Register::default() };
         let mut bytes = vec![0x21];
         RpcRequest::Register(register.clone()).encode(2, &mut bytes);
-        RpcRequest::Instances(InstancesOf { services: vec!["web".into()] }).encode(3, &mut bytes);
+        RpcRequest::Instances(InstancesOf { services: vec!["web".into()], ..InstancesOf::default() })
+            .encode(3, &mut bytes);
         RpcRequest::Deregister(Deregister { id: "blue".into() }).encode(4, &mut bytes);
         RpcRequest::Register(register).encode(5, &mut bytes);
         ("rpc", bytes)

@@ -4,6 +4,7 @@
 //! that client libraries know.
 
 use super::lists::Wanted;
+use super::selection::Selection;
 use super::session::{Outcome, Session};
 use super::streams::{Monitor, Stream};
 use crate::api::access::Need;
@@ -23,11 +24,12 @@ use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_model::filter::Filter;
 use villein_model::io::Conn;
+use villein_model::service::counts::ServiceCount;
 use villein_model::service::{self, SERVICES};
 use villein_model::tags::UNAVAILABLE_TAG;
 use villein_model::text::escape;
 use villein_model::{https, records};
-use villein_rpc::instances::{Instances, Leader};
+use villein_rpc::instances::{Instances, InstancesOf, Leader, scope};
 use villein_rpc::request::{self, Lock, Query, Respond, TagChange, UserEvent, VERSION};
 use villein_rpc::response::{incomplete, refusal};
 use villein_rpc::voters::NO_VOTERS;
@@ -71,7 +73,7 @@ impl Session {
             Request::Event(body) => self.event(seq, body, cx),
             Request::Members => Outcome::Lists(seq, Wanted::Members),
             Request::MembersFiltered(body) => self.members_filtered(seq, body, cx),
-            Request::Instances(body) => Outcome::Lists(seq, instances(body.services, cx)),
+            Request::Instances(body) => Outcome::Lists(seq, instances(body, cx)),
             Request::State(body) => self.await_state(seq, body.state, cx),
             Request::Ack => {
                 self.program.acknowledges = true;
@@ -351,13 +353,13 @@ pub(super) fn refusal(awaited: RequestKind, why: &CommandError, cx: &mut Cx<'_>)
     why.to_string()
 }
 
-fn instances(services: Vec<Text>, cx: &Cx<'_>) -> Wanted {
+fn instances(request: InstancesOf, cx: &Cx<'_>) -> Wanted {
     let incomplete = match why_incomplete(cx) {
         "" if !cx.knows_instances => incomplete::AWAITING,
         reason => reason,
     };
     let leaders = cx.leaders.live(cx.node).map(|(duty, host)| Leader { duty: duty.clone(), node: host.name });
-    let rest = Instances {
+    let mut rest = Instances {
         leaders: leaders.collect(),
         unaware: unaware(cx),
         expelled: cx.node.barred().cloned().collect(),
@@ -365,7 +367,14 @@ fn instances(services: Vec<Text>, cx: &Cx<'_>) -> Wanted {
         incomplete: incomplete.into(),
         ..Instances::default()
     };
-    Wanted::Instances { services, rest: rest.into() }
+    if request.scope == scope::NAMES {
+        rest.names = cx.services.counts().iter().flat_map(ServiceCount::spellings).map(Text::from).collect();
+        rest.other_names = cx.services.without_backends().into_iter().map(Text::from).collect();
+    }
+
+    let selection = Selection::of(request, cx);
+    rest.https.retain(|listener| selection.has(&listener.node));
+    Wanted::Instances { selection, rest: rest.into() }
 }
 
 /// Reason why this agent cannot know all members; empty if it can.

@@ -4,6 +4,7 @@
 //! counted before the first byte.
 
 use super::kv;
+use super::selection::Selection;
 use crate::api::listing::by_service::ByService;
 use crate::api::listing::{List, Listings, Reader, Step};
 use crate::client::instances;
@@ -46,7 +47,7 @@ pub(super) enum Wanted {
     Watch,
     /// `rest` is the reply without its members and instances.
     Instances {
-        services: Vec<Text>,
+        selection: Selection,
         rest: Box<Instances>,
     },
     /// The instances of these services on these hosts, which are sorted by name.
@@ -63,7 +64,7 @@ pub(super) enum Key {
     Members,
     Filtered { name: Text, status: Text, tags: Vec<(Text, Text)>, incomplete: &'static str },
     Watch,
-    Instances { services: Vec<Text>, outline: Vec<u8> },
+    Instances { selection: Selection, outline: Vec<u8> },
     Resolved(Vec<Text>),
 }
 
@@ -113,10 +114,10 @@ impl Wanted {
                     .encode(&mut rest);
                 RpcList::new(&rest, [("Members", Source::Records(cx.member_cache.records(cx.node)))])
             }),
-            Wanted::Instances { services, rest } => {
+            Wanted::Instances { selection, rest } => {
                 let outline = encoded(&Reply::Instances(*rest));
-                let key = Key::Instances { services: services.clone(), outline: outline.clone() };
-                lists.open(key, [cx.changes(), 0], || RpcList::of_catalog(&outline, &services, cx))
+                let key = Key::Instances { selection: selection.clone(), outline: outline.clone() };
+                lists.open(key, [cx.changes(), 0], || RpcList::of_catalog(&outline, &selection, cx))
             }
             Wanted::Resolved { services, hosts, incomplete } => {
                 let snapshot = || {
@@ -150,11 +151,26 @@ impl RpcList {
         RpcList { outline, sections: sections.collect() }
     }
 
-    fn of_catalog(rest: &[u8], services: &[Text], cx: &mut Cx<'_>) -> RpcList {
-        let hosts: Arc<[_]> = cx.lists.iter().map(|(node, list)| (node.clone(), list.clone())).collect();
+    fn of_catalog(rest: &[u8], selection: &Selection, cx: &mut Cx<'_>) -> RpcList {
+        let (hosts, services): (Arc<[_]>, Names) = match selection {
+            Selection::Members => (Arc::default(), Names::new()),
+            Selection::Services(services) => {
+                (cx.lists.iter().map(|(node, list)| (node.clone(), list.clone())).collect(), names(services))
+            }
+            Selection::Hosts { hosts, services } => {
+                let lists = hosts.iter().filter_map(|node| Some((node.clone(), cx.lists.get(node)?.clone())));
+                (lists.collect(), names(services))
+            }
+        };
+        let members = match selection {
+            Selection::Members | Selection::Services(_) => Source::Records(cx.member_cache.records(cx.node)),
+            Selection::Hosts { hosts, .. } => {
+                Source::Members(hosts.iter().filter_map(|name| cx.node.member(name)).collect(), None)
+            }
+        };
+
         let catalog =
-            |is_routable| Source::Catalog { hosts: hosts.clone(), services: names(services), is_routable };
-        let members = Source::Records(cx.member_cache.records(cx.node));
+            |is_routable| Source::Catalog { hosts: hosts.clone(), services: services.clone(), is_routable };
         RpcList::new(
             rest,
             [("Instances", catalog(true)), ("Members", members), ("Unroutable", catalog(false))],

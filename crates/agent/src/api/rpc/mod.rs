@@ -14,6 +14,7 @@ mod lists;
 mod output;
 mod programs;
 mod revocation;
+mod selection;
 mod session;
 pub(crate) mod stats;
 mod streams;

@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use villein_client::warn;
 use villein_host::net::resolve::lookup;
 use villein_model::host::Host;
 use villein_model::render::external::{Addresses, unresolved, usable_addresses};
@@ -10,16 +9,15 @@ use villein_model::render::extras::Extras;
 use villein_model::render::selector::Chosen;
 use villein_rpc::response::Stats;
 
-use crate::commands::for_stderr;
-
-/// Gives `extras` the addresses, and warns of the names that have none.
+/// Gives `extras` the addresses, and returns a sentence about each name that has none.
 pub(super) fn fetch(
     extras: &mut Extras,
     chosen: &Chosen,
     stats: &Stats,
     me: &Host,
     render: impl Fn(&Extras),
-) {
+) -> Vec<String> {
+    let mut skipped = Vec::new();
     // Only a render shows which services the template reads, and an address may lead it to another one.
     while extras.has_externals() {
         render(extras);
@@ -30,16 +28,17 @@ pub(super) fn fetch(
             }
             let found = of_agent(name, stats).map_or_else(|| resolve(name, me), Ok);
             if let Err(why) = &found {
-                warn(&for_stderr(&format!("skipped: {}", unresolved(name, why))));
+                skipped.push(unresolved(name, why));
             }
             addresses.insert(name.to_owned(), found);
         }
 
         if addresses.len() == extras.addresses.len() {
-            return;
+            break;
         }
         extras.addresses = Arc::new(addresses);
     }
+    skipped
 }
 
 fn of_agent(name: &str, stats: &Stats) -> Option<Vec<IpAddr>> {

@@ -67,7 +67,7 @@ impl Explanation {
             return Ok(None);
         }
 
-        let catalog = Catalog::fetch(client, std::slice::from_ref(name))?;
+        let catalog = Catalog::of_services(client, std::slice::from_ref(name))?;
         let hosts = catalog.members.iter().filter_map(|member| catalog.services.provider(&member.name));
         let all: Vec<Instance<'_>> =
             hosts.flat_map(|host| host.all_instances()).filter(|one| one.service().is(name)).collect();

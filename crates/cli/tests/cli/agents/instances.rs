@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 agent_tests! {
     refused_registration_has_a_reason_and_no_effect,
     vanished_service_is_dismissed_for_all_hosts,
+    commands_about_one_service_or_host_still_know_the_others,
     drain_of_a_backend_fails_until_all_its_hosts_have_drained_it,
     drain_by_the_id_of_a_twin_is_checked_as_one_of_its_instance,
 }
@@ -59,6 +60,42 @@ fn drain_of_a_backend_fails_until_all_its_hosts_have_drained_it(runtime: Runtime
 
     succeeds(&other, "drain -force -instance=db");
     succeeds(&owner, "drain -force -service=db");
+}
+
+fn commands_about_one_service_or_host_still_know_the_others(runtime: Runtime) {
+    let (owner, other) = pair(runtime, 153, json!({}), |_| json!({}));
+    for service in ["-service=job -portless", "-service=db -port=81", "-service=web -port=82"] {
+        succeeds(&owner, &format!("register {service} -check=none"));
+    }
+    other.sees("db=well web=well");
+
+    for (args, message) in [
+        ("services webb", "Did you mean 'web'?"),
+        ("services job", "because it has no port"),
+        ("services -node=other", "No instance matches the filters."),
+        ("services -node=other web", "has healthy instances, but none matches the filters"),
+        ("services -node=OWNER", "Did you mean \"owner\"?"),
+        ("deregister db", "That ID exists on owner"),
+    ] {
+        let printed = villein(&other, args);
+        assert!(printed.stdout.contains(message) || printed.stderr.contains(message), "{args}: {printed:?}");
+    }
+    assert_eq!(succeeds(&other, "services -node=owner"), "db   owner:81\nweb  owner:82\n");
+
+    let text = succeeds(&other, "services -format=json");
+    let list: Value = serde_json::from_str(&text).expect("it is JSON");
+    assert_eq!((text, &list["services"][1]["id"]), (format!("{list}\n"), &json!("web")));
+    assert_eq!(villein(&other, "services -format=json job").stdout, "{\"services\":[]}\n");
+
+    let path = other.dir.path("template");
+    for (template, expected) in [
+        ("{{ services.web[0].port }} {{ members | length }}", "82 2"),
+        ("{{ services.web[0].port }} {{ services['d' ~ self.name[:0] ~ 'b'][0].port }}", "82 81"),
+        ("{{ services | join(' ') }}", "db web"),
+    ] {
+        std::fs::write(&path, template).expect("the directory is writable");
+        assert_eq!(succeeds(&other, &format!("render {}", path.display())), expected);
+    }
 }
 
 fn vanished_service_is_dismissed_for_all_hosts(runtime: Runtime) {

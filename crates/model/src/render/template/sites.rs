@@ -106,7 +106,8 @@ fn site(route: &Route, entries: &Entries, reads: &Reads) -> Value {
 #[cfg(test)]
 mod tests {
     use crate::render::extras::Extras;
-    use crate::render::selector::{Choice, choose};
+    use crate::render::extras::Names;
+    use crate::render::selector::{Choice, choose_services};
     use crate::render::sites::SiteFault;
     use crate::render::template::{Template, rehearse, unmirrored_directory};
     use crate::render::tests::host;
@@ -140,9 +141,9 @@ mod tests {
         let choice = Choice::new(&filter, None).expect("it is valid");
         let form = Form::Template(Template::new("t", text));
         let services = Services::of_records(members, &Lists::default());
-        let chosen = choose(&choice, &form, members, &services, |_| None);
+        let chosen = choose_services(&Names::all(), &choice, &form, members, &services, |_| None);
 
-        let mut extras = Extras::new(Vec::new(), &choice, &form, members, &services);
+        let mut extras = Extras::of_services(&Names::all(), Vec::new(), &choice, &form, members, &services);
         let names = ["_.wild.test", "a.test", "b.test", "host.test", "own.wild.test"];
         extras.mirrored = [("/tls".into(), names.map(str::to_owned).to_vec())].into_iter().collect();
         extras.render(&form, &chosen, &host("lb", "10.0.0.9", &[]), None)
