@@ -28,6 +28,7 @@ const HTTPS: &[u8] = b"~https:";
 const ENCRYPTED: &[u8] = b"~encrypted:";
 const WARNING: &[u8] = b"~warning:";
 const MAY_FAIL: &[u8] = b"~may-fail:";
+const SITES: &[u8] = b"~sites:";
 
 /// The tag with the addresses of a duty.
 const IPS: &[u8] = b"ips";
@@ -60,6 +61,8 @@ pub enum Marker {
     HostWarning,
     /// Its instance with this label has `may_fail`: its check selects a role.
     MayFail(Text),
+    /// It has site checks.
+    SiteChecks,
     /// This service has no instance on purpose.
     Retired { service: String, why: Retirement },
 }
@@ -132,6 +135,7 @@ impl Marker {
             Marker::EncryptedPrefix(prefix) => [ENCRYPTED, prefix].concat(),
             Marker::HostWarning => WARNING.to_vec(),
             Marker::MayFail(instance) => [MAY_FAIL, instance].concat(),
+            Marker::SiteChecks => SITES.to_vec(),
             Marker::Retired { service, .. } => [MARK, service.as_bytes()].concat(),
         }
     }
@@ -162,6 +166,7 @@ impl Marker {
             ENCRYPTED => Some(Marker::EncryptedPrefix(rest.into())),
             WARNING if rest.is_empty() => Some(Marker::HostWarning),
             MAY_FAIL => Some(Marker::MayFail(rest.into())),
+            SITES if rest.is_empty() => Some(Marker::SiteChecks),
             _ => None,
         }
     }
@@ -212,6 +217,7 @@ pub fn verify_round_trip(bytes: &[u8]) {
         ENCRYPTED,
         WARNING,
         MAY_FAIL,
+        SITES,
     ] {
         let id = [prefix, bytes].concat().into();
         let entry = Instance {
@@ -252,6 +258,7 @@ mod tests {
             any::<u64>().prop_map(|hash| Marker::Notifier(Group(hash))),
             any::<u16>().prop_map(Marker::Https),
             Just(Marker::HostWarning),
+            Just(Marker::SiteChecks),
             name().prop_map(Marker::MayFail),
             ("[a-z]{1,8}", why).prop_map(|(service, why)| Marker::Retired { service, why }),
         ]

@@ -260,7 +260,16 @@ impl Client {
 
     /// Health of the member with this name, or of the cluster if the name is empty.
     pub fn status(&mut self, node: Text) -> Result<Status, RpcError> {
-        self.call(&Request::Status(StatusOf { node, gone: false }))
+        self.call(&Request::Status(StatusOf { node, ..StatusOf::default() }))
+    }
+
+    /// The part of the cluster's health that concerns the instances of these hosts.
+    pub fn status_among(&mut self, hosts: BTreeSet<Text>) -> Result<Status, RpcError> {
+        // The limit of a request has room for this many of the longest names. Without names, all hosts are asked.
+        const HOSTS_MAX: usize = 2048;
+
+        let among = if hosts.len() <= HOSTS_MAX { Vec::from_iter(hosts) } else { Vec::new() };
+        self.call(&Request::Status(StatusOf { among, ..StatusOf::default() }))
     }
 
     /// The members that have failed or left, each with the seconds since then.

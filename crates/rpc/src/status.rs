@@ -33,6 +33,9 @@ records! {
         pub node: Text = "Node",
         /// Whether only the list `Gone` is wanted: when members have failed or left. No other agent is asked for that.
         pub gone: bool = "Gone",
+        /// Members whose instances are in question. The agent then need not ask the others, and the reply need only have the
+        /// problems that concern services, the jobs, and the list of what is out of service. An agent of 0.9 ignores this.
+        pub among: Vec<Text> = "Among" unless Vec::<Text>::new(),
     }
 
     /// State of the cluster, or of one member.

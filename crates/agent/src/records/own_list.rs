@@ -106,6 +106,7 @@ impl OwnList {
         markers.extend(settings.encrypted_prefixes.announced().cloned().map(Marker::EncryptedPrefix));
         markers.extend(self.has_warning.then_some(Marker::HostWarning));
         markers.extend(self.retired.iter().filter(|marker| !is_offered_again(marker, instances)).cloned());
+        markers.extend((!settings.site_checks.is_empty()).then_some(Marker::SiteChecks));
         markers
     }
 }

@@ -47,7 +47,7 @@ fn plain_cluster<const N: usize>(hosts: [Value; N]) -> Cluster {
 /// The bytes that the first agent receives from the others when a client asks it for the status of this host, or of the cluster.
 fn reports(cluster: &mut Cluster, node: &str) -> Vec<u8> {
     cluster.env.stalls_after = Some(0);
-    cluster.request(0, CLIENT, 1, &Request::Status(StatusOf { node: node.into(), gone: false }));
+    cluster.request(0, CLIENT, 1, &Request::Status(StatusOf { node: node.into(), ..StatusOf::default() }));
 
     let mut received = Vec::new();
     while let Some(((at, id), bytes)) = cluster.env.stalled.pop_first() {
@@ -70,7 +70,7 @@ fn assert_contains(received: &[u8], part: &[u8]) {
 
 /// The items of one list, as the first agent gives them to a command.
 fn list(cluster: &mut Cluster, node: &str, title: &str) -> Vec<String> {
-    let request = Request::Status(StatusOf { node: node.into(), gone: false });
+    let request = Request::Status(StatusOf { node: node.into(), ..StatusOf::default() });
     let status: Status = ask_on(cluster, (0, CLIENT), &request).expect("all may ask");
     let items = status.lists.iter().filter(|list| list.title == title).flat_map(|list| &list.items);
     items.map(|item| format!("{}: {}", item.name, item.text)).collect()

@@ -1,5 +1,6 @@
 //! `services`: lists the services of all hosts.
 
+use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Write};
 
 use villein_agent::client::instance_filter::{InstanceFilter, states};
@@ -38,10 +39,6 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
     let selected: Vec<_> = named.iter().copied().filter(|one| filter.matches(*one)).collect();
     let all: Vec<_> =
         selected.iter().copied().filter(|one| states.is_empty() || states.contains(&one.health)).collect();
-    // Only its host knows why a check fails. Serf cannot ask.
-    let has_failure = all.iter().any(|one| one.health == Health::Unhealthy);
-    let status = has_failure.then(|| client.status(Text::default()).ok()).flatten().unwrap_or_default();
-    let reasons = Reasons::new(&status.faults);
     // A job has no address, so programs that read the list must not get it.
     let lists_jobs =
         format == Format::Text && terminal.is_some() && args.words.is_empty() && !has_filter(args);
@@ -55,6 +52,8 @@ pub(crate) fn run(args: &ServicesArgs, terminal: Option<Terminal>, out: &mut imp
         offered.extend(names.backend_names().map(str::to_owned));
     }
 
+    // This comes last, because Serf closes the connection at it.
+    let reasons = fetch_reasons(&mut client, &all);
     match format {
         Format::Json => write_json(&all, &reasons, out)?,
         Format::Text if all.is_empty() && jobs.is_empty() => {}
@@ -98,6 +97,16 @@ fn fetch(client: &mut Client, args: &ServicesArgs) -> Result<Catalog, Failure> {
         }
     }
     Ok(catalog)
+}
+
+/// Only its host knows why a check fails. Serf cannot ask.
+fn fetch_reasons(client: &mut Client, all: &[Instance<'_>]) -> Reasons {
+    let failing = all.iter().filter(|one| one.health == Health::Unhealthy);
+    let hosts: BTreeSet<Text> = failing.map(|one| one.host().name.clone()).collect();
+    if hosts.is_empty() {
+        return Reasons::default();
+    }
+    Reasons::new(&client.status_among(hosts).unwrap_or_default().faults)
 }
 
 /// Writes one instance at a time, because a tree of all would take twenty times the memory of its text.

@@ -27,8 +27,9 @@ impl Subject {
     /// `None` if no service or duty has this name. The caller must prefer a member of that name.
     pub(super) fn fetch(client: &mut Client, name: &Text) -> Result<Option<Subject>, RpcError> {
         let account = why::fetch(client, name)?;
-        let service = Explanation::fetch(client, &account)?;
+        // The verdict needs all hosts. Their answers then serve the explanation too.
         let cluster = client.status(Text::default())?;
+        let service = Explanation::fetch(client, &account)?;
         let duty = DutyState::fetch(client, &account, &cluster)?;
         Ok((service.is_some() || duty.is_some()).then_some(Subject { service, duty, cluster }))
     }

@@ -158,7 +158,7 @@ pub(super) fn next(
             Some(node) if node.is_empty() => Err("node is empty: omit it for the whole cluster".to_owned()),
             node => {
                 let node = node.cloned().unwrap_or_default();
-                return forward(RpcRequest::Status(StatusOf { node, gone: false }));
+                return forward(RpcRequest::Status(StatusOf { node, ..StatusOf::default() }));
             }
         },
         ["v1", "targets"] => return list(targets::respond(request, lists, cx)),

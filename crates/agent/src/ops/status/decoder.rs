@@ -55,6 +55,10 @@ impl Decoder {
                 self.gathered.reports.insert(name, report);
             }
         }
+        self.is_done()
+    }
+
+    pub(super) fn is_done(&self) -> bool {
         self.remaining.is_empty()
     }
 }

@@ -6,6 +6,7 @@ use crate::cx::request::{JobsClient, KvAsk, KvClient, RequestId, Response};
 use crate::problems::jobs::fault;
 use crate::problems::reports::gathered::Gathered;
 use villein_core::store::kv::{Found, Outcome, Scope};
+use villein_core::time::{Duration, Instant};
 use villein_model::account::Account;
 use villein_model::jobs::{self, KEY_PREFIX, Record, job_status};
 use villein_model::kv::describe;
@@ -14,6 +15,9 @@ use villein_model::status_items::item;
 use villein_rpc::Reply;
 use villein_rpc::jobs::Jobs;
 use villein_rpc::response::{HostHealth, JobStatus, StatusItem};
+
+/// Time for which a round waits for the records of jobs. If no replica answers, that must not delay the news of it.
+const JOBS_WAIT: Duration = Duration::from_secs(1);
 
 /// Serves `jobs`.
 pub(crate) fn list(client: RequestId, cx: &mut Cx<'_>) {
@@ -30,8 +34,15 @@ pub(crate) fn respond(client: RequestId, outcome: &Outcome, cx: &mut Cx<'_>) {
     cx.respond(client, Response::Body(Reply::Jobs(Jobs { jobs, offset: cx.clock.offset_seconds })));
 }
 
+/// Asks for the records on behalf of a round of `status`. Returns until when it waits for them; `None` without a store.
+pub(super) fn read_for_round(cx: &mut Cx<'_>) -> Option<Instant> {
+    cx.voters.managed()?;
+    read_records(JobsClient::Status(cx.clock.unix_seconds), Account::Templates, cx);
+    Some(cx.clock.now + JOBS_WAIT)
+}
+
 /// Any replica may answer, so the last runs are also known without a quorum.
-pub(super) fn read_records(client: JobsClient, account: Account, cx: &mut Cx<'_>) {
+fn read_records(client: JobsClient, account: Account, cx: &mut Cx<'_>) {
     let ask = KvAsk { account, ..*KvAsk::of_files(Scope::Tree(KEY_PREFIX.into()), None) };
     cx.emit(Effect::AskStore(KvClient::Jobs(client), Some(ask.into())));
 }

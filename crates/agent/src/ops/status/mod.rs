@@ -3,8 +3,8 @@
 //! When a client asks, this agent collects the reports of all others, the outages from before it joined, and what the store
 //! commits. [`crate::problems`] derives the problems from them, and [`overview`] and [`member`] make the text.
 //!
-//! Invariants: every request is answered once. Other agents are asked at most once in [`STATUS_PAUSE`], unless a duty's leader
-//! changes; what this agent sees itself is always current.
+//! Invariants: every request is answered once. All other agents are asked at most once in [`STATUS_PAUSE`], unless a duty's leader
+//! changes; what this agent sees itself is always current. A question about some instances asks only their hosts ([`partial`]).
 
 mod decoder;
 pub(crate) mod jobs;
@@ -12,18 +12,20 @@ pub mod json;
 mod lines;
 mod member;
 mod overview;
+mod partial;
 mod sites;
 
 pub use self::json::{json, problems_json, severity_name};
 pub use self::lines::count_problems;
 
 use self::decoder::Decoder;
+use self::partial::PartialRounds;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ReplyTo};
 use crate::cx::fanout::{Answers, NoAnswer};
 use crate::cx::ids::FanOutOwner;
 use crate::cx::part::{Input, Part};
-use crate::cx::request::{JobsClient, RequestId, Response};
+use crate::cx::request::{RequestId, Response};
 use crate::features::duties::Listing;
 use crate::features::files::departed::may_return;
 use crate::limits::STATUS_PAUSE;
@@ -43,17 +45,13 @@ use villein_core::io::StreamId;
 use villein_core::member::CallNews;
 use villein_core::store::kv;
 use villein_core::text::Text;
-use villein_core::time::{Duration, Instant};
-use villein_model::account::Account;
+use villein_core::time::{Instant, earliest};
 use villein_model::out_of_service;
 use villein_model::peer::{ExamKind, HostReport, PeerMessage, trailer};
 use villein_model::presence::Presence;
 use villein_rpc::request::StatusOf;
 use villein_rpc::response::{self, Status};
 use villein_rpc::voters::Voters;
-
-/// Time for which a round waits for the records of jobs. If no replica answers, that must not delay the news of it.
-const JOBS_WAIT: Duration = Duration::from_secs(1);
 
 /// Collects the state of the cluster on demand.
 #[derive(Debug, Default)]
@@ -67,6 +65,7 @@ pub(crate) struct StatusCollector {
     voters: Vec<Text>,
     early_round: Instant,
     round: Option<Round>,
+    partial: PartialRounds,
     /// The newest records of jobs that the store has sent.
     jobs: Option<Arc<JobRecords>>,
     /// Requests about single members, by the number of their fan-out.
@@ -130,6 +129,8 @@ impl StatusCollector {
             cx.respond(client, Response::Status(Arc::new(status)));
         } else if !request.node.is_empty() {
             self.ask_member(client, &request.node, why, view, cx);
+        } else if !request.among.is_empty() && self.partial.has_room() && self.needs_answers(view, cx) {
+            self.partial.begin(client, &request.among, view, cx);
         } else if let Some(waiting) = self.refresh(view, cx) {
             waiting.push(Waiting::Status(client));
         } else {
@@ -183,16 +184,21 @@ impl StatusCollector {
         Assessment::new(self.gathered.as_ref(), view, cx)
     }
 
+    /// Whether other agents can be asked, and the answers of the last round are outdated.
+    fn needs_answers(&self, view: View<'_>, cx: &Cx<'_>) -> bool {
+        // The last answers would name the former leader beside the news of its move, or say nothing of a new voter.
+        let terms = view.features.duties.report().terms().revision();
+        let is_unchanged = terms == self.terms && cx.voters.names() == self.voters;
+        let due = if is_unchanged { self.next_round } else { self.early_round };
+        cx.stale.is_none() && due <= cx.clock.now
+    }
+
     /// Asks all other agents, unless that is pointless or was just done. Returns the queue for their answers, if any are due.
     fn refresh(&mut self, view: View<'_>, cx: &mut Cx<'_>) -> Option<&mut Vec<Waiting>> {
         if cx.stale.is_some() {
             return None;
         }
-        // The last answers would name the former leader beside the news of its move, or say nothing of a new voter.
-        let terms = view.features.duties.report().terms().revision();
-        let is_unchanged = terms == self.terms && cx.voters.names() == self.voters;
-        let due = if is_unchanged { self.next_round } else { self.early_round };
-        if self.round.is_none() && due <= cx.clock.now {
+        if self.round.is_none() && self.needs_answers(view, cx) {
             // The reports answer the listing's own questions too.
             let (listing, _) = view.features.duties.report().listing(cx);
             let others = cx.node.members().filter(|member| can_report(member, cx));
@@ -200,23 +206,22 @@ impl StatusCollector {
                 others.map(|member| (member, PeerMessage::Report { has_details: false })).collect();
             cx.fan_out(FanOutOwner::Status, asked);
             self.asked = cx.clock.now;
-            self.terms = terms;
+            self.terms = view.features.duties.report().terms().revision();
             self.voters = cx.voters.names().to_vec();
 
             let awaits_store = cx.voters.managed().is_some();
             if awaits_store {
                 cx.emit(Effect::InspectStore);
-                jobs::read_records(JobsClient::Status(cx.clock.unix_seconds), Account::Templates, cx);
             }
             let stage = Stage::Reports(cx.clock.unix_seconds, listing);
-            let awaits_jobs_until = awaits_store.then(|| cx.clock.now + JOBS_WAIT);
+            let awaits_jobs_until = jobs::read_for_round(cx);
             self.round =
                 Some(Round { stage, waiting: Vec::new(), awaits_store, voters: None, awaits_jobs_until });
         }
         self.round.as_mut().map(|round| &mut round.waiting)
     }
 
-    /// Takes the answers of a fan-out: about one member, or else of the one round.
+    /// Takes the answers of a fan-out: about one member, of a partial round, or else of the one round of all hosts.
     fn on_answers(
         &mut self,
         number: u64,
@@ -227,6 +232,9 @@ impl StatusCollector {
     ) {
         if let Some((client, question)) = self.members.remove(&number) {
             return self.on_member_answers(client, question, answers, view, cx);
+        }
+        if self.partial.on_answers(number, answers, cx) {
+            return;
         }
         let Some(round) = self.round.take() else { return };
         let stage = match round.stage {
@@ -276,6 +284,7 @@ impl StatusCollector {
         if let Some(round) = &mut self.round {
             round.awaits_jobs_until = None;
         }
+        self.partial.on_jobs();
         self.finish(doctor, view, cx);
     }
 
@@ -422,6 +431,7 @@ impl Part for StatusCollector {
         match input {
             Input::Reload => self.forget_overview(),
             Input::Tick if self.deadline().is_some_and(|due| due <= cx.clock.now) => {
+                self.partial.advance(self.jobs.as_ref(), view, cx);
                 self.continue_round(doctor, view, cx);
             }
             Input::Call(call, news) => Self::on_call(call, news, view, cx),
@@ -432,10 +442,12 @@ impl Part for StatusCollector {
 
     #[inline]
     fn deadline(&self) -> Option<Instant> {
-        match self.round.as_ref()? {
-            Round { stage: Stage::Decoding(_), .. } => Some(Instant::ORIGIN),
-            round => round.awaits_jobs_until,
-        }
+        let of_round = match &self.round {
+            Some(Round { stage: Stage::Decoding(_), .. }) => Some(Instant::ORIGIN),
+            Some(round) => round.awaits_jobs_until,
+            None => None,
+        };
+        earliest([of_round, self.partial.deadline()])
     }
 }
 

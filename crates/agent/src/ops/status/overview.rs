@@ -7,12 +7,13 @@ use super::{jobs, sites};
 use crate::cx::Cx;
 use crate::features::duties::LeaseState;
 use crate::limits::{HISTORY_SHOWN, HISTORY_TOGETHER};
+use crate::ops::why::may_concern_service;
 use crate::problems::causes::explanation::Explainer;
 use crate::problems::cluster::services::{Service, Services};
 use crate::problems::reports::gathered::{self, Gathered};
 use crate::problems::reports::{drain_reasons, own};
 use crate::problems::sites::Results;
-use crate::problems::{duties, store};
+use crate::problems::{cluster, duties, store};
 use crate::records::history::{Change, ChangeKind, History};
 use crate::records::notifiers::Candidates;
 use crate::view::View;
@@ -42,10 +43,7 @@ pub(super) fn of_cluster(
     cx: &Cx<'_>,
 ) -> Status {
     let history = view.history;
-    let is_away = |member: &MemberHead<'_>| Presence::of_member(*member, cx.node) == Presence::Away;
-    let hosts: Vec<MemberHead<'_>> = MemberHead::all(cx.node)
-        .filter(|member| matches!(member.status, State::Alive | State::Failed) || is_away(member))
-        .collect();
+    let hosts = counted_hosts(cx);
     let gathered = gathered.filter(|_| cx.stale.is_none());
     let total = hosts.len() + gathered.map_or(0, |gathered| gathered.outages.failed(cx).count());
     let alive = hosts.iter().filter(|host| host.status == State::Alive).count();
@@ -70,20 +68,9 @@ pub(super) fn of_cluster(
     let changes = changes(history, view, cx);
     let site_results = Results::new(gathered, view, cx);
 
-    let mut tagged: BTreeMap<Text, Member> =
-        out_of_service::members(cx.node).map(|member| (member.name.clone(), member)).collect();
-    let (mut out, with_drains) = (Vec::new(), hosts_with_drained_services(gathered, cx));
-    for host in &hosts {
-        let member = if is_away(host) { cx.node.member(host.name) } else { tagged.remove(host.name) };
-        out.extend(member.and_then(|member| out_of_service(&member, gathered, view, cx)));
-        if host.status == State::Alive && with_drains.contains(host.name) {
-            out.extend(drained_services(host.name, gathered, view, cx));
-        }
-    }
-
     let (jobs, job_lines) = jobs::all(gathered, cx);
     let lists = [
-        (title::OUT_OF_SERVICE, out),
+        (title::OUT_OF_SERVICE, all_out_of_service(&hosts, gathered, view, cx)),
         (title::SERVICES, services.0.iter().map(service_item).collect()),
         (title::SITES, site_results.items()),
         (title::JOBS, job_lines),
@@ -104,6 +91,54 @@ pub(super) fn of_cluster(
         jobs,
         ..status(verdict, &headline, faults, lists, cx)
     }
+}
+
+/// What the reports of only some hosts show about their instances. It has no verdict, and nothing about duties or the store, because
+/// voters that were not asked would seem to be silent.
+pub(super) fn of_instances(gathered: &Gathered, view: View<'_>, cx: &Cx<'_>) -> Status {
+    let (mut findings, services) = cluster::assess(Some(gathered), view, cx);
+    findings.retain(|(_, problem)| may_concern_service(problem.code));
+
+    let gathered = cx.stale.is_none().then_some(gathered);
+    let hosts = counted_hosts(cx);
+    let explainer = Explainer::new(&services, gathered, view, cx);
+    let members = hosts.iter().filter_map(|host| cx.node.member(host.name));
+    let (faults, _) = problem_lines(findings, members, &explainer, cx);
+
+    let lists = [(title::OUT_OF_SERVICE, all_out_of_service(&hosts, gathered, view, cx))];
+    let (jobs, _) = jobs::all(gathered, cx);
+    Status { jobs, ..status("", "", faults, lists, cx) }
+}
+
+/// The members that are alive, have failed, or are expected back.
+fn counted_hosts<'a>(cx: &Cx<'a>) -> Vec<MemberHead<'a>> {
+    let all = MemberHead::all(cx.node);
+    all.filter(|member| matches!(member.status, State::Alive | State::Failed) || is_away(*member, cx))
+        .collect()
+}
+
+fn is_away(member: MemberHead<'_>, cx: &Cx<'_>) -> bool {
+    Presence::of_member(member, cx.node) == Presence::Away
+}
+
+/// The lines of the hosts that are out of service, and of the drained services.
+fn all_out_of_service(
+    hosts: &[MemberHead<'_>],
+    gathered: Option<&Gathered>,
+    view: View<'_>,
+    cx: &Cx<'_>,
+) -> Vec<StatusItem> {
+    let mut tagged: BTreeMap<Text, Member> =
+        out_of_service::members(cx.node).map(|member| (member.name.clone(), member)).collect();
+    let (mut out, with_drains) = (Vec::new(), hosts_with_drained_services(gathered, cx));
+    for host in hosts {
+        let member = if is_away(*host, cx) { cx.node.member(host.name) } else { tagged.remove(host.name) };
+        out.extend(member.and_then(|member| out_of_service(&member, gathered, view, cx)));
+        if host.status == State::Alive && with_drains.contains(host.name) {
+            out.extend(drained_services(host.name, gathered, view, cx));
+        }
+    }
+    out
 }
 
 /// The latest changes and the last event, the newest first.

@@ -2,7 +2,7 @@
 //!
 //! The [`journal`](crate::records::journal) holds this agent's own evidence. A suspicion names its sender but not the grounds, so a few other agents
 //! are queried too, starting with those that suspected the member. Any other name may be that of a site, whose history only the hosts
-//! with its check have, so all agents are asked.
+//! with its check have. So the name of a service or a duty goes to those that announce site checks too, and an unknown name to all agents.
 
 mod drain;
 mod duty;
@@ -11,7 +11,8 @@ mod site;
 
 pub(crate) use self::duty::traces as duty_traces;
 pub use self::duty::{duty_problems, names_duty};
-pub use self::service::service_problems;
+pub(crate) use self::service::may_concern_service;
+pub use self::service::{needs_all_reports, reporting_hosts, service_problems};
 pub use self::site::{site_failures, site_problems};
 
 use crate::cx::Cx;
@@ -32,6 +33,7 @@ use villein_core::member::{CallNews, Member, Status};
 use villein_core::rng::Rng;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::marker::Marker;
 use villein_model::moment::Moment;
 use villein_model::peer::{Observation, PeerMessage, Recalled, trailer};
 use villein_model::problem::listed;
@@ -120,6 +122,9 @@ impl Why {
         others.sort_by_cached_key(|member| !traces.iter().any(|trace| trace.by == member.name));
         if cx.node.member(node).is_some() {
             others.truncate(WHY_ASKED);
+        } else if is_service_or_duty(node, cx) {
+            let further = others.split_off(WHY_ASKED.min(others.len()));
+            others.extend(further.into_iter().filter(|member| checks_sites(&member.name, cx)));
         }
         (Question { node: node.clone(), failures: view.journal.failures(node, now), traces }, others)
     }
@@ -229,6 +234,15 @@ fn reply(account: Account, view: View<'_>, cx: &Cx<'_>) -> Body {
     let service_changes = service::changes(&account.node, view.history, cx.services, cx.clock);
     let is_service = !service_changes.is_empty() || cx.services.providers_of(&account.node).next().is_some();
     Body::Account(Account { addresses, is_service, service_changes, ..account })
+}
+
+/// False while the agent lacks the lists in which hosts announce their site checks.
+fn is_service_or_duty(name: &[u8], cx: &Cx<'_>) -> bool {
+    cx.knows_instances && (cx.services.providers_of(name).next().is_some() || cx.is_duty(name))
+}
+
+fn checks_sites(host: &[u8], cx: &Cx<'_>) -> bool {
+    cx.lists.get(host).is_some_and(|list| Marker::SiteChecks.is_in(list))
 }
 
 /// Address that a member announces.

@@ -1,6 +1,7 @@
 //! `villein why SERVICE`: selects the changes and the problems that concern one service.
 //!
-//! The history and the status already cover hosts of every release, so this needs no message between agents.
+//! The history and the status already cover hosts of every release, so this needs no message between agents. It also decides
+//! whose reports that status needs: those of the service's hosts, unless other hosts could add to its problems.
 
 use std::collections::BTreeSet;
 
@@ -8,6 +9,7 @@ use crate::limits::HISTORY_SHOWN;
 use crate::records::history::{Change, ChangeKind, History};
 use villein_core::text::Text;
 use villein_model::io::Clock;
+use villein_model::mysql;
 use villein_model::problem::Code;
 use villein_model::problem::row::Subject;
 use villein_model::service::{Health, Instance, ServiceName, Services, endpoint};
@@ -43,6 +45,35 @@ pub fn service_problems(name: &[u8], instances: &[Instance<'_>], all: &[StatusFa
         }
     }
     found
+}
+
+/// Whether [`service_problems`] or [`needs_all_reports`] can depend on a problem with this code.
+pub(crate) fn may_concern_service(code: Code) -> bool {
+    matches!(code.row().subject, Subject::Service | Subject::Instance | Subject::Container)
+        || OF_WHOLE_HOST.contains(&code)
+        || matches!(code, Code::HostAlone | Code::HostTcpBlocked)
+}
+
+/// The hosts that can report a problem of the service with these instances; `None` if any host can.
+pub fn reporting_hosts(instances: &[Instance<'_>]) -> Option<BTreeSet<Text>> {
+    // Any host may have a file that needs an unavailable service, or may remember instances that this agent has never seen.
+    let is_available = instances.iter().any(|one| one.is_backend() && one.health.gets_traffic());
+    // A load balancer reports the MySQL server that has banned it.
+    let may_ban = instances.iter().any(|one| one.port() == mysql::PORT);
+
+    (is_available && !may_ban).then(|| instances.iter().map(|one| one.host().name.clone()).collect())
+}
+
+/// Whether other hosts could add to the problems that the reports of the [`reporting_hosts`] have shown.
+///
+/// Only the problems of instances are complete. Any host may share the problem of a host or a container, know why a host has
+/// failed, or accept a warning. And only calls to other hosts show whether this agent or the silent ones are at fault.
+pub fn needs_all_reports(name: &[u8], instances: &[Instance<'_>], found: &[StatusFault]) -> bool {
+    let is_of_instance = |problem: &StatusFault| {
+        Code::parse(&problem.code.to_string()).is_some_and(|code| code.row().subject == Subject::Instance)
+    };
+    found.iter().any(|problem| problem.code == Code::HostTcpBlocked.row().code)
+        || !service_problems(name, instances, found).iter().all(is_of_instance)
 }
 
 /// The latest changes of the instances of a service and of their hosts, oldest first.
@@ -152,6 +183,38 @@ mod tests {
 
         let alone = StatusFault { code: Code::HostAlone.row().code.into(), ..StatusFault::default() };
         assert_eq!(service_problems(b"web", &instances, &[alone]).len(), 1);
+    }
+
+    #[test]
+    fn only_an_available_service_without_mysql_limits_the_reporting_hosts() {
+        for (tag, is_limited) in [("+web:80", true), ("!web:80", false), ("+db:3306", false), ("", false)] {
+            let host = provider(tag, "");
+            let instances: Vec<_> = host.instances().collect();
+            let expected = is_limited.then(|| BTreeSet::from([host.member.name.clone()]));
+            assert_eq!(reporting_hosts(&instances), expected, "{tag}");
+        }
+    }
+
+    #[test]
+    fn partial_status_keeps_each_problem_of_a_service_and_only_those_of_instances_are_complete() {
+        let host = provider("+web:80", "");
+        let mut instances: Vec<_> = host.instances().collect();
+        instances[0].health = Health::Failed;
+
+        for code in Code::all() {
+            let found = [StatusFault {
+                code: code.row().code.into(),
+                name: "web".into(),
+                hosts: vec![host.member.name.clone()],
+                ..StatusFault::default()
+            }];
+            let matters =
+                !service_problems(b"web", &instances, &found).is_empty() || code == Code::HostTcpBlocked;
+            assert_eq!(may_concern_service(code), matters, "{code:?}");
+
+            let is_complete = !matters || code.row().subject == Subject::Instance;
+            assert_eq!(needs_all_reports(b"web", &instances, &found), !is_complete, "{code:?}");
+        }
     }
 
     #[test]

@@ -30,6 +30,7 @@ fn describe(marker: &Marker) -> String {
         Marker::EncryptedPrefix(prefix) => format!("that it encrypts {prefix}"),
         Marker::HostWarning => "the warning of a host check".to_owned(),
         Marker::MayFail(instance) => format!("that {instance} has may_fail"),
+        Marker::SiteChecks => "its site checks".to_owned(),
         Marker::Retired { service, .. } => format!("that {service} was stopped on purpose"),
     }
 }

@@ -32,7 +32,7 @@ fn fail(cluster: &mut Cluster, hosts: &[usize]) {
 
 /// The status of this host, or of the cluster, as the first agent has it.
 fn status(cluster: &mut Cluster, node: &str) -> Status {
-    let request = Request::Status(StatusOf { node: node.into(), gone: false });
+    let request = Request::Status(StatusOf { node: node.into(), ..StatusOf::default() });
     ask_on(cluster, (0, CLIENT), &request).expect("all may ask")
 }
 

@@ -1,6 +1,6 @@
 //! The traffic between agents, as a member with the gossip key can read it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use villein_core::crypto::{Key, Keyring};
 use villein_core::io::StreamId;
 use villein_core::wire::serf::{Codec, Parts, Settings};
@@ -29,6 +29,11 @@ impl Capture {
             }
             _ => {}
         }
+    }
+
+    /// The hosts that have received data on a stream.
+    pub(crate) fn stream_receivers(&self) -> BTreeSet<usize> {
+        self.streams.keys().map(|(host, _)| *host).collect()
     }
 
     /// The decrypted messages of all datagrams.

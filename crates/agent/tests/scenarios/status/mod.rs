@@ -35,7 +35,7 @@ fn ask_at<T: FromReply>(cluster: &mut Cluster, at: usize, request: &Request) -> 
 }
 
 fn status(cluster: &mut Cluster, node: &str) -> Status {
-    ask(cluster, &Request::Status(StatusOf { node: node.into(), gone: false }))
+    ask(cluster, &Request::Status(StatusOf { node: node.into(), ..StatusOf::default() }))
 }
 
 fn summary(status: &Status, titles: impl Fn(&str) -> bool) -> String {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use villein_agent::ops::status::problems_json;
-use villein_agent::ops::why::service_problems;
+use villein_agent::ops::why::{needs_all_reports, reporting_hosts, service_problems};
 use villein_client::catalog::Catalog;
 use villein_client::warn;
 use villein_model::jobs::job_json;
@@ -72,7 +72,7 @@ impl Explanation {
         let all: Vec<Instance<'_>> =
             hosts.flat_map(|host| host.all_instances()).filter(|one| one.service().is(name)).collect();
 
-        let cluster = client.status(Text::default())?;
+        let cluster = fetch_status(client, name, &all, &catalog)?;
         let mut problems = service_problems(name, &all, &cluster.faults);
         let job = cluster.jobs.iter().find(|job| job.name == *name && !job.schedule.is_empty()).cloned();
         if all.is_empty() && !account.is_service && problems.is_empty() && job.is_none() {
@@ -230,6 +230,24 @@ impl Explanation {
         }
         format!("{object}\n")
     }
+}
+
+/// The cluster's status, as far as it concerns the service with these instances.
+fn fetch_status(
+    client: &mut Client,
+    name: &Text,
+    all: &[Instance<'_>],
+    catalog: &Catalog,
+) -> Result<Status, RpcError> {
+    if catalog.incomplete.is_empty()
+        && let Some(hosts) = reporting_hosts(all)
+    {
+        let status = client.status_among(hosts)?;
+        if !needs_all_reports(name, all, &status.faults) {
+            return Ok(status);
+        }
+    }
+    client.status(Text::default())
 }
 
 /// The status of a few hosts with a check that does not pass, and that no problem explains. The cluster's status can be

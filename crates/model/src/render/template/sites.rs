@@ -105,8 +105,7 @@ fn site(route: &Route, entries: &Entries, reads: &Reads) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use crate::render::extras::Extras;
-    use crate::render::extras::Names;
+    use crate::render::extras::{Extras, Names};
     use crate::render::selector::{Choice, choose_services};
     use crate::render::sites::SiteFault;
     use crate::render::template::{Template, rehearse, unmirrored_directory};
