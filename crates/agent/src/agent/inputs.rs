@@ -188,6 +188,9 @@ impl Agent {
     }
 
     fn on_conn(&mut self, conn: Conn, event: ConnEvent<'_>, out: &mut Outbox) {
+        if matches!((conn, &event), (Conn::Http(_), ConnEvent::Data(_))) {
+            self.http_heard_at = Some(self.clock.now);
+        }
         match conn {
             Conn::Gossip(id) => self.on_gossip_stream(id, event, out),
             Conn::Rpc(conn) => with_cx!(self, out, |cx| self.rpc.on_conn(conn, event, cx)),

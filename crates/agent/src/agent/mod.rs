@@ -84,6 +84,8 @@ pub struct Agent {
     http: Http,
     consul: Consul,
     feed: Feed,
+    /// When a client of HTTP or of the Consul API last sent something.
+    http_heard_at: Option<Instant>,
 
     node_out: node_io::Outbox,
     /// Receiver of the reply to each command that the node has not answered.
@@ -159,6 +161,7 @@ macro_rules! sources {
 // They use the macros above.
 pub mod catalog;
 mod claim;
+mod consumers;
 mod effects;
 mod inputs;
 mod isolation;
@@ -228,6 +231,7 @@ impl Agent {
             http: Http::default(),
             consul: Consul::default(),
             feed: Feed::default(),
+            http_heard_at: None,
             node_out: node_io::Outbox::new(),
             pending: BTreeMap::new(),
             next_command: 0,

@@ -72,6 +72,11 @@ impl Agent {
             }
         }
 
+        // Only a drain is worth a look at all connections.
+        if self.parts.drain.is_active() {
+            self.parts.drain.has_consumers = self.has_consumers();
+        }
+
         with_cx!(self, out, |cx| {
             self.fan_outs.advance(cx);
             self.consul.on_tick(self.is_tick, sources!(self), cx);

@@ -8,6 +8,7 @@ mod backends;
 mod certificates;
 mod consul;
 mod dns;
+mod drain_pause;
 mod duties;
 mod encrypted_prefixes;
 mod events_file;

@@ -112,13 +112,22 @@ pub fn drain_scope(question: &[u8]) -> Option<DrainScope> {
     split(question)?.1.read()
 }
 
-/// Encodes [`PeerMessage::DrainProgress`], with the readers of the Consul API if only they are awaited.
-pub fn with_awaited_readers(progress: &PeerMessage<'_>, readers: Option<&str>) -> Box<[u8]> {
-    join(progress, readers.as_ref())
+/// Encodes [`PeerMessage::DrainProgress`], with the readers of the Consul API when only they are awaited.
+pub fn with_awaited_readers(progress: &PeerMessage<'_>, readers: &str) -> Box<[u8]> {
+    join(progress, Some(&readers))
 }
 
 pub fn awaited_readers(progress: &[u8]) -> Option<String> {
     split(progress)?.1.read()
+}
+
+/// Encodes the [`PeerMessage::DrainProgress`] that confirms, and says whether nothing on the sender's host follows drains. Since 0.10.
+pub fn with_lacks_consumers(confirmation: &PeerMessage<'_>, lacks_consumers: bool) -> Box<[u8]> {
+    join(confirmation, lacks_consumers.then_some(&true))
+}
+
+pub fn lacks_consumers(confirmation: &[u8]) -> bool {
+    split(confirmation).and_then(|(_, mut parts)| parts.read()) == Some(true)
 }
 
 /// Encodes an answer to [`PeerMessage::ListDuties`].

@@ -104,6 +104,11 @@ impl Consul {
         }
     }
 
+    /// Whether a client waits for a change.
+    pub(crate) fn has_watchers(&self) -> bool {
+        self.sessions.keys().any(|conn| self.is_blocked(*conn))
+    }
+
     fn is_blocked(&self, conn: u64) -> bool {
         self.blocked.contains_key(&conn)
             || self.watches.contains(conn)

@@ -412,6 +412,11 @@ impl Http {
         self.sweep = (!self.sessions.is_empty()).then_some(cx.clock.now + HTTP_SWEEP);
     }
 
+    /// Whether a client follows the events.
+    pub(crate) fn has_watchers(&self) -> bool {
+        self.sessions.values().any(Session::is_streaming)
+    }
+
     pub(crate) fn deadline(&self) -> Option<Instant> {
         earliest([self.sweep, self.lists.deadline()])
     }

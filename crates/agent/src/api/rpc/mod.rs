@@ -87,6 +87,11 @@ impl Rpc {
         self.sessions.get(&conn).is_some_and(|session| session.may(Need::Keys, settings))
     }
 
+    /// Whether a client follows the events or the state of the cluster.
+    pub(crate) fn has_watchers(&self) -> bool {
+        self.sessions.values().any(|session| !session.streams.is_empty() || session.watch.is_some())
+    }
+
     /// Handles an event of a connection.
     pub(crate) fn on_conn(&mut self, conn: u64, event: ConnEvent<'_>, cx: &mut Cx<'_>) {
         match event {

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Store;
+use super::{Report, Store};
 use crate::cx::Cx;
 use villein_core::member::{Member, Status};
 use villein_core::store::{self, Host, HostChange, Link};
@@ -64,6 +64,13 @@ impl SentHosts {
             "the replica's hosts follow the members"
         );
         changes
+    }
+}
+
+impl Report<'_> {
+    /// Whether this host's replica leads, and has not been told of the last change of this member.
+    pub(crate) fn has_unsent_change(self, name: &Text) -> bool {
+        self.hosts.is_some_and(|sent| sent.changed.contains(name))
     }
 }
 

@@ -75,6 +75,11 @@ impl Report<'_> {
             _ => Margin::Holds,
         }
     }
+
+    /// Whether that rests on the member list alone, because the leader has not answered yet.
+    pub(crate) fn awaits_margin(self, cx: &Cx<'_>) -> bool {
+        !is_alone(cx) && self.link.is_some_and(Link::awaits_margin)
+    }
 }
 
 impl Store {

@@ -183,6 +183,7 @@ pub(crate) struct Report<'a> {
     /// The encrypted values that clients have read, and that still do not verify.
     pub(crate) unverified: &'a BTreeMap<Text, ValueFault>,
     reach: &'a Reach,
+    hosts: Option<&'a SentHosts>,
 }
 
 impl Report<'_> {
@@ -314,6 +315,7 @@ impl Store {
             kept_logs: &self.kept_logs.paths,
             unverified: &self.clients.decryption.unverified,
             reach: &self.reach,
+            hosts: self.hosts.as_ref(),
             awaited: self.bootstrap.as_ref().map(|bootstrap| bootstrap.obstacle.as_str()),
             due_at: self.bootstrap.as_ref().map(|bootstrap| bootstrap.due_at),
             follows_members: self.hosts.is_some(),

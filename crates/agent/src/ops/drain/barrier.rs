@@ -32,6 +32,9 @@ use villein_rpc::response::Finding;
 /// Time for what follows unseen when all members have: nginx, whose reload returns early, and resolvers.
 const DRAIN_LAG: Duration = Duration::from_secs(1);
 
+/// Age from which a return to service needs no pause. Files follow a change within ten times their default `settle`.
+const RETURN_APPLIED: Duration = Duration::from_secs(10);
+
 /// Reasons for a pending drain that are reported to a client.
 const DRAIN_NAMED: usize = 20;
 
@@ -44,6 +47,8 @@ pub(crate) struct Barrier {
     inquiries: BTreeMap<Text, Inquiry>,
     /// Whether the store has been told that a client waits for the quorum.
     watches_margin: bool,
+    /// When this host or one of its instances last changed.
+    changed_at: Instant,
 }
 
 /// A client that waits.
@@ -68,6 +73,17 @@ struct Client {
     wants_quorum: bool,
     /// The version of this host's list with which its wish came true. Later changes of other instances do not delay it.
     version: Option<u64>,
+}
+
+/// What may still be under way in the [`DRAIN_LAG`] after all members have confirmed.
+#[derive(Clone, Copy, Debug)]
+struct Pause {
+    /// Whether something follows drains on any host, including this one.
+    has_consumers: bool,
+    /// Whether this host has changed within [`RETURN_APPLIED`].
+    is_change_recent: bool,
+    /// Whether the store's leader has yet to say that the quorum holds without this host.
+    awaits_margin: bool,
 }
 
 /// Questions to all members about one thing that this host says.
@@ -107,6 +123,14 @@ impl Barrier {
         self.clients.values().any(|client| client.wants_in_service)
     }
 
+    pub(crate) fn has_clients(&self) -> bool {
+        !self.clients.is_empty()
+    }
+
+    pub(crate) fn on_own_change(&mut self, now: Instant) {
+        self.changed_at = now;
+    }
+
     pub(crate) fn forget(&mut self, conn: Conn) {
         self.clients.retain(|client, _| client.conn != conn);
     }
@@ -132,7 +156,7 @@ impl Barrier {
         }
     }
 
-    pub(crate) fn on_tick(&mut self, consumers: &mut Consumers<'_>, cx: &mut Cx<'_>) {
+    pub(crate) fn on_tick(&mut self, has_consumers: bool, consumers: &mut Consumers<'_>, cx: &mut Cx<'_>) {
         self.watch_margin(consumers, cx);
         if self.clients.is_empty() && self.inquiries.is_empty() {
             return;
@@ -150,7 +174,7 @@ impl Barrier {
             inquiry.roster.hang_up(cx);
         }
         for (service, version) in &versions {
-            self.advance((service, *version), &tags, consumers, cx);
+            self.advance((service, *version), &tags, has_consumers, consumers, cx);
         }
         self.watch_margin(consumers, cx);
     }
@@ -167,6 +191,7 @@ impl Barrier {
         &mut self,
         (service, version): (&Text, u64),
         tags: &HealthTags,
+        has_consumers: bool,
         consumers: &mut Consumers<'_>,
         cx: &mut Cx<'_>,
     ) {
@@ -192,9 +217,17 @@ impl Barrier {
         inquiry.next = inquiry.next_poll(patience, now);
         let features = &*consumers.features;
         let margin = if self.watches_margin { features.store.report().margin(cx) } else { Margin::Holds };
+        let pause = inquiry.is_within_lag(now).then(|| Pause {
+            has_consumers: has_consumers || inquiry.roster.has_consumers(),
+            is_change_recent: now.since(self.changed_at) < RETURN_APPLIED,
+            awaits_margin: features.store.report().awaits_margin(cx),
+        });
         let own = |client: &Client| {
             let mut own = client.local_blockers(features);
             own.extend((client.wants_quorum && margin == Margin::Pending).then(|| HANDOVER.to_owned()));
+            if own.is_empty() && pause.is_some_and(|pause| client.needs(pause)) {
+                own.push(FINAL_PAUSE.to_owned());
+            }
             own
         };
         let is_over = |_: &RequestId, client: &mut Client| {
@@ -206,8 +239,6 @@ impl Barrier {
         for (client, wanted) in self.clients.extract_if(.., is_over) {
             let mut left = blockers.clone();
             left.extend(own(&wanted).into_iter().map(|why| (Text::from(cx.node.name()), why)));
-            let finding =
-                |(node, what): (Text, String)| Finding { node, what: what.into(), ..Finding::default() };
             let note = |late| Finding { weight: "note".into(), ..finding(late) };
             let notes = inquiry.late_readers().filter(|_| wanted.wants_notes).map(note);
             let mut left: Vec<_> = left.into_iter().map(finding).chain(notes).take(DRAIN_NAMED).collect();
@@ -234,7 +265,7 @@ impl Client {
     /// The version of this host's list that members must have.
     fn version(&mut self, features: &Features, cx: &Cx<'_>) -> u64 {
         let (health, own) = (features.health.report(), cx.node.name());
-        if self.service.is_empty() && !self.wants_in_service {
+        if self.is_host_drain() {
             return 0;
         }
         if !health.blockers(&self.service, self.wants_in_service).is_empty() {
@@ -243,6 +274,22 @@ impl Client {
             self.version = Some(cx.lists.version(own));
         }
         self.version.unwrap_or_else(|| cx.lists.version(own))
+    }
+
+    /// Whether it waits for a change that the tags carry whole.
+    fn is_host_drain(&self) -> bool {
+        self.service.is_empty() && !self.wants_in_service
+    }
+
+    /// Whether it has to wait although all members have confirmed.
+    fn needs(&self, pause: Pause) -> bool {
+        // The members have only confirmed a list that is about to change.
+        let awaits_list = self.version.is_none() && !self.is_host_drain();
+        if awaits_list || self.wants_quorum && pause.awaits_margin {
+            return true;
+        }
+        // A drain always pauses for consumers, because a slow one may have applied an old drain only now.
+        pause.has_consumers && (!self.wants_in_service || pause.is_change_recent)
     }
 
     /// When readers stop counting: early enough to succeed in time. `None` while this host has nothing new for them.
@@ -308,8 +355,7 @@ impl Inquiry {
         }
     }
 
-    /// Asks those that can be asked now. Returns who has not followed, and why; nobody when this is known for so long that
-    /// services have followed as well.
+    /// Asks those that can be asked now. Returns who has not followed, and why.
     fn blockers(
         &mut self,
         awaits_readers: bool,
@@ -322,7 +368,6 @@ impl Inquiry {
         if !awaits_readers {
             self.give_up_on_readers(&mut own, cx);
         }
-        let features = &*consumers.features;
         self.call(cx);
         let mut behind: Vec<(Text, String)> = self.roster.blockers().take(DRAIN_NAMED).collect();
 
@@ -331,17 +376,13 @@ impl Inquiry {
         let of_consumers = if is_isolated { None } else { own.map(|own| own.text().to_owned()) };
         let reasons = of_consumers.into_iter().chain(agent_blocker(consumers, cx));
         behind.extend(reasons.map(|why| (self.announcement.node.clone(), why)));
-        if !behind.is_empty() {
-            self.applied_at = None;
-            return behind;
-        }
-        let applied_at = *self.applied_at.get_or_insert(now);
-        // The lag also lets a failed write of the snapshot show, where the driver confirms no sync.
-        let has_followers = !self.roster.is_empty() || features.files.report().has_files();
-        if !has_followers && cx.settings.snapshot_path.is_none() || applied_at + DRAIN_LAG <= now {
-            return Vec::new();
-        }
-        vec![(self.announcement.node.clone(), FINAL_PAUSE.to_owned())]
+        self.applied_at = behind.is_empty().then(|| self.applied_at.unwrap_or(now));
+        behind
+    }
+
+    /// Whether all have followed, but so recently that their consumers may not have.
+    fn is_within_lag(&self, now: Instant) -> bool {
+        self.applied_at.is_some_and(|applied_at| now < applied_at + DRAIN_LAG)
     }
 
     /// Counts the members as done that only wait for their readers. `own` is the blocker of this agent.
@@ -394,6 +435,10 @@ impl Inquiry {
             self.roster.next_poll(now).into_iter().chain(patience).chain(self.announcement.readers.next);
         others.chain(self.applied_at.map(|applied_at| applied_at + DRAIN_LAG)).filter(|at| *at > now).min()
     }
+}
+
+fn finding((node, what): (Text, String)) -> Finding {
+    Finding { node, what: what.into(), ..Finding::default() }
 }
 
 /// Why this agent cannot vouch for a change, whatever the members say.

@@ -6,6 +6,8 @@
 //! host, which calls each live member; [`responder`] is the side of the members. Both use [`Announcement`], because the host
 //! has files of its own as well.
 //!
+//! A consumer may still send a request after that, so the barrier ends with a pause unless no member has one.
+//!
 //! Invariant: no member confirms before it has applied the change. Only clients are given up on, and then they are named.
 
 mod barrier;
@@ -39,6 +41,8 @@ use villein_rpc::drain::AwaitDrain;
 pub(crate) struct DrainBarrier {
     barrier: Barrier,
     responder: Responder,
+    /// Whether anything on this host follows drains. The agent keeps it current while [`is_active`](DrainBarrier::is_active).
+    pub(crate) has_consumers: bool,
 }
 
 /// The parts of this agent that must follow a drain.
@@ -78,6 +82,16 @@ impl DrainBarrier {
         self.barrier.awaits_service()
     }
 
+    /// Whether a client or another host waits for this agent.
+    pub(crate) fn is_active(&self) -> bool {
+        self.barrier.has_clients() || self.responder.has_questions()
+    }
+
+    /// Takes note that this host or one of its instances has changed.
+    pub(crate) fn on_own_change(&mut self, now: Instant) {
+        self.barrier.on_own_change(now);
+    }
+
     pub(crate) fn on_disconnected(&mut self, conn: Conn) {
         self.barrier.forget(conn);
     }
@@ -107,8 +121,8 @@ impl Part for DrainBarrier {
     fn handle(&mut self, input: Input<'_>, mut consumers: Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Tick => {
-                self.responder.on_tick(&mut consumers, cx);
-                self.barrier.on_tick(&mut consumers, cx);
+                self.responder.on_tick(self.has_consumers, &mut consumers, cx);
+                self.barrier.on_tick(self.has_consumers, &mut consumers, cx);
             }
             Input::Call(call, news) => self.on_call(call, news, cx),
             _ => {}
@@ -165,8 +179,12 @@ impl Announcement {
     fn agent_blocker(&mut self, consumers: &mut Consumers<'_>, cx: &mut Cx<'_>) -> Option<String> {
         let Consumers { features, catalog_file, .. } = consumers;
         let member = cx.node.member(&self.node);
-        let has_list = cx.lists.version(&self.node) >= self.version;
-        let Some(member) = member.filter(|member| has_list && health_tags(member) == self.tags) else {
+        // The instances of a host that returns to service stay out until it has confirmed its list.
+        let is_returning = self.tags[0].is_none() && cx.lists.is_unconfirmed(&self.node);
+        let has_list = cx.lists.version(&self.node) >= self.version && !is_returning;
+        // The store's leader judges the next drain by what its replica knows of this one.
+        let is_passed_on = has_list && !features.store.report().has_unsent_change(&self.node);
+        let Some(member) = member.filter(|member| is_passed_on && health_tags(member) == self.tags) else {
             self.known = None;
             return Some("has not received the change yet".to_owned());
         };

@@ -42,20 +42,26 @@ impl Responder {
         }
     }
 
+    pub(crate) fn has_questions(&self) -> bool {
+        !self.questions.is_empty()
+    }
+
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.questions.iter().filter_map(|question| question.announcement.readers.next).min()
     }
 
-    pub(crate) fn on_tick(&mut self, consumers: &mut Consumers<'_>, cx: &mut Cx<'_>) {
+    pub(crate) fn on_tick(&mut self, has_consumers: bool, consumers: &mut Consumers<'_>, cx: &mut Cx<'_>) {
         self.questions.retain_mut(|question| {
             let mut blocker = question.announcement.blocker(consumers, cx);
             let is_late = question.patience.is_some_and(|until| until <= cx.clock.now);
             blocker.take_if(|blocker| is_late && matches!(blocker, Blocker::Readers(_)));
             if blocker.is_none() || blocker != question.sent {
                 let progress = PeerMessage::DrainProgress(blocker.as_ref().map(Blocker::text));
-                let readers =
-                    if let Some(Blocker::Readers(who)) = &blocker { Some(who.as_str()) } else { None };
-                let body = trailer::with_awaited_readers(&progress, readers);
+                let body = match &blocker {
+                    None => trailer::with_lacks_consumers(&progress, !has_consumers),
+                    Some(Blocker::Readers(who)) => trailer::with_awaited_readers(&progress, who),
+                    Some(Blocker::Agent(_)) => progress.encode(),
+                };
                 cx.command(ReplyTo::Nobody, Command::Say { call: question.call, body });
                 question.sent.clone_from(&blocker);
             }

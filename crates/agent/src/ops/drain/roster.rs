@@ -38,6 +38,8 @@ pub(super) struct Roster {
     waiting: BTreeSet<(Instant, Text)>,
     /// Those in a call, each with the end of its turn.
     called: BTreeMap<Text, Instant>,
+    /// Whether a member has been counted as done without saying that it has no consumer.
+    has_consumers: bool,
 }
 
 #[derive(Debug)]
@@ -63,8 +65,8 @@ enum Step {
 }
 
 impl Roster {
-    pub(super) fn is_empty(&self) -> bool {
-        self.others.is_empty()
+    pub(super) fn has_consumers(&self) -> bool {
+        self.has_consumers
     }
 
     /// Whether a member can confirm; `None` if it is not among those that are waited for.
@@ -135,6 +137,7 @@ impl Roster {
             && let Some((_, name)) = self.unsupported.pop_first()
         {
             self.behind.remove(&name);
+            self.has_consumers = true;
         }
     }
 
@@ -190,7 +193,11 @@ impl Roster {
         };
         let (step, why) = match progress(news) {
             Some(Some(blocker)) => (None, blocker),
-            Some(None) => (Some(Step::Applied), Blocker::Agent(String::new())),
+            Some(None) => {
+                self.has_consumers |=
+                    !matches!(news, CallNews::Heard { body, .. } if trailer::lacks_consumers(body));
+                (Some(Step::Applied), Blocker::Agent(String::new()))
+            }
             None => (
                 Some(Step::Waiting(cx.clock.now + DRAIN_RETRY)),
                 Blocker::Agent("is not responding".to_owned()),
@@ -209,6 +216,7 @@ impl Roster {
         };
         for name in self.called.keys().filter(only_has_readers).cloned().collect::<Vec<_>>() {
             self.set_step(&name, Step::Applied, cx);
+            self.has_consumers = true;
         }
     }
 
@@ -265,6 +273,25 @@ mod tests {
     use super::*;
     use crate::cx::testing::TestCx;
     use villein_config::testing::config;
+
+    #[test]
+    fn member_has_consumers_unless_its_confirmation_denies_it() {
+        let (name, call, to) =
+            (Text::from("a"), StreamId::dialed(0), SocketAddr::from(([10, 0, 0, 2], 7946)));
+        let confirmation = PeerMessage::DrainProgress(None);
+        // The first is what release 0.9 sends.
+        for (body, expected) in
+            [(confirmation.encode(), true), (trailer::with_lacks_consumers(&confirmation, true), false)]
+        {
+            let (mut test, mut roster) = (TestCx::new(config()), Roster::default());
+            roster.add(name.clone(), to);
+            roster.set_step(&name, Step::Calling, &mut test.cx());
+            assert!(roster.on_calling(&name, &Reply::Calling { call }, &mut test.cx()));
+
+            roster.on_call(call, &CallNews::Heard { from: to, body, is_sealed: false }, &mut test.cx());
+            assert_eq!((roster.blockers().count(), roster.has_consumers()), (0, expected));
+        }
+    }
 
     #[test]
     fn members_that_hang_keep_no_other_from_being_asked() {

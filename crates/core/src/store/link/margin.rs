@@ -53,6 +53,11 @@ impl Link {
         }
     }
 
+    /// Whether the leader is being asked, and has not said how things stand.
+    pub fn awaits_margin(&self) -> bool {
+        self.margin_deadline().is_some() && self.margin.answer.is_none()
+    }
+
     pub(super) fn margin_number(&self) -> u64 {
         self.run
     }
