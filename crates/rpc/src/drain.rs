@@ -46,11 +46,13 @@ records! {
         pub unasked: bool = "Unasked",
         /// Whether to wait until the quorum holds without this host.
         pub quorum: bool = "Quorum",
+        /// Whether another barrier follows, whose final pause covers this one too.
+        pub has_more: bool = "More" unless false,
     }
 }
 
 impl From<Heed> for AwaitDrain {
     fn from(Heed { service, work, duties, timeout }: Heed) -> AwaitDrain {
-        AwaitDrain { service, work, duties, timeout, unasked: true, quorum: duties }
+        AwaitDrain { service, work, duties, timeout, unasked: true, quorum: duties, has_more: false }
     }
 }

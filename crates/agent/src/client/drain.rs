@@ -203,6 +203,7 @@ impl Order {
             timeout: self.timeout_ns,
             unasked: true,
             quorum: duties,
+            has_more: false,
         }
     }
 }

@@ -113,3 +113,11 @@ fn old_state_pauses_for_a_drain_but_not_for_its_end() {
         assert_eq!(drain_pauses(&mut cluster, off), !off);
     }
 }
+
+#[test]
+fn barrier_with_a_successor_leaves_the_pause_to_it() {
+    let mut cluster = hosts(OTHER, json!({"dns_addr": ["127.0.0.1:7353"]}));
+    perform(&mut cluster, &Request::Drain(Drain::default()));
+    assert!(!pauses(&mut cluster, AwaitDrain { has_more: true, ..AwaitDrain::default() }));
+    assert!(pauses(&mut cluster, AwaitDrain::default()));
+}

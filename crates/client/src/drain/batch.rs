@@ -1,7 +1,8 @@
 //! Makes the changes of several orders, and only then waits for the members, so that load balancers apply them together.
 //!
 //! A barrier waits until the files of one service have the host's whole list. So the drains of a service share one. The end of a
-//! drain needs its own, because it also waits for the checks of its target.
+//! drain needs its own, because it also waits for the checks of its target. Only the last barrier ends with the pause for consumers:
+//! they have all changes by then, and if it fails, so does the command.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -59,15 +60,18 @@ impl<'a> Batch<'a> {
             }
         }
 
+        let service_of = |order: &Order| catalog.as_ref().and_then(|catalog| drained_service(order, catalog));
+        let services: Vec<_> = begun.iter().map(|(order, ..)| service_of(order)).collect();
+        let last = last_barrier(&services);
+
         let mut by_service = BTreeMap::<ServiceName, (drain::Outcome, Duration)>::new();
-        for (order, change, drain, barrier) in begun {
-            let service = catalog.as_ref().and_then(|catalog| drained_service(order, catalog));
+        for (at, ((order, change, drain, barrier), service)) in begun.into_iter().zip(services).enumerate() {
             let (outcome, waited) =
                 if let Some(shared) = service.as_ref().and_then(|service| by_service.get(service)) {
                     shared.clone()
                 } else {
                     let _guard = while_waiting(order);
-                    wait(client, drain, barrier)?
+                    wait(client, drain, AwaitDrain { has_more: Some(at) != last, ..barrier })?
                 };
             if let Some(service) = service {
                 by_service.insert(service, (without_warnings(&outcome), waited));
@@ -118,6 +122,11 @@ fn drained_service(order: &Order, catalog: &Catalog) -> Option<ServiceName> {
     Some(ServiceName(one.service().0.to_owned()))
 }
 
+/// The place of the last order that does not share the barrier of an earlier one, given the [`drained_service`] of each.
+fn last_barrier(services: &[Option<ServiceName>]) -> Option<usize> {
+    (0..services.len()).rfind(|&at| services[at].is_none() || !services[..at].contains(&services[at]))
+}
+
 /// The outcome for the further orders of a barrier, so that its unasked members are named once.
 fn without_warnings(outcome: &drain::Outcome) -> drain::Outcome {
     let mut outcome = outcome.clone();
@@ -136,5 +145,24 @@ fn context(order: &Order) -> &'static str {
         Target::Service(_) => "Error draining the service",
         Target::Instance(_) => "Error draining the instance",
         Target::Host | Target::Shutdown => "Error draining this host",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn last_barrier_is_never_a_shared_one() {
+        for (names, expected) in [
+            (&[][..], None),
+            (&[Some("web"), Some("WEB")], Some(0)),
+            (&[Some("web"), Some("db"), Some("web")], Some(1)),
+            (&[None, Some("web"), None], Some(2)),
+        ] {
+            let services: Vec<_> =
+                names.iter().map(|name| name.map(|name| ServiceName(name.to_owned()))).collect();
+            assert_eq!(last_barrier(&services), expected, "{names:?}");
+        }
     }
 }

@@ -71,6 +71,8 @@ struct Client {
     wants_duties: bool,
     /// Whether it also waits until the quorum holds without this host.
     wants_quorum: bool,
+    /// Whether it leaves the pause for consumers to its next barrier.
+    has_more: bool,
     /// The version of this host's list with which its wish came true. Later changes of other instances do not delay it.
     version: Option<u64>,
 }
@@ -114,6 +116,7 @@ impl Barrier {
             wants_in_service: wanted.work,
             wants_duties: wanted.duties,
             wants_quorum: wanted.quorum && wanted.service.is_empty() && !wanted.work,
+            has_more: wanted.has_more,
             version: None,
         };
         self.clients.insert(client, client_of);
@@ -289,7 +292,7 @@ impl Client {
             return true;
         }
         // A drain always pauses for consumers, because a slow one may have applied an old drain only now.
-        pause.has_consumers && (!self.wants_in_service || pause.is_change_recent)
+        pause.has_consumers && !self.has_more && (!self.wants_in_service || pause.is_change_recent)
     }
 
     /// When readers stop counting: early enough to succeed in time. `None` while this host has nothing new for them.
