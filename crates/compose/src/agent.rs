@@ -55,9 +55,10 @@ impl Agent<'_> {
         Ok(catalog.services.on(&self.name).map(|one| LocalInstance::of(one, &catalog)).collect())
     }
 
-    /// Drains an instance, or ends its drain, and waits for all load balancers.
-    pub(super) fn drain(&mut self, id: &str, off: bool) -> Outcome {
-        self.request(|client| drain::quietly(client, &order(id, off)))
+    /// Drains instances, or ends their drains, and waits for all load balancers.
+    pub(super) fn drain(&mut self, ids: &[String], off: bool) -> Outcome {
+        let orders: Vec<_> = ids.iter().map(|id| order(id, off)).collect();
+        self.request(|client| drain::quietly(client, &orders))
     }
 
     /// Drains instances unless `villein drain` would refuse. Returns whether it has.

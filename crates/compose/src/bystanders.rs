@@ -153,8 +153,9 @@ impl<W: Write> Rollout<'_, W> {
         self.await_healthy(&marked)?;
         let mut back = self.instances(containers)?;
         back.retain(|one| one.health.gets_traffic() && marked.iter().any(|other| other.id == one.id));
+        let ids: Vec<String> = back.iter().map(|one| one.id.clone()).collect();
+        self.agent.drain(&ids, true)?;
         for one in back {
-            self.agent.drain(&one.id, true)?;
             let container = containers.iter().find(|container| one.comes_from(container));
             let name = container.expect("the instances are those of these containers").service();
             report(&mut self.out, name, format!("{} is back in service", one.id))?;

@@ -517,10 +517,11 @@ impl<W: Write> Rollout<'_, W> {
     /// Drains containers and lets them finish their requests, or ends their drains. An operator's drain stays as it is.
     fn drain(&mut self, containers: &[Container], off: bool) -> Outcome {
         let instances = self.instances(containers)?;
-        for one in instances.iter().filter(|one| !one.is_drained_by_operator()) {
-            self.drained.remove(&one.id);
-            self.agent.drain(&one.id, off)?;
-        }
+        let own = instances.iter().filter(|one| !one.is_drained_by_operator());
+        let ids: Vec<String> = own.map(|one| one.id.clone()).collect();
+        self.drained.retain(|id| !ids.contains(id));
+        self.agent.drain(&ids, off)?;
+
         if !off && !instances.is_empty() {
             thread::sleep(self.args.grace);
         }

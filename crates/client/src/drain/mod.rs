@@ -79,14 +79,14 @@ impl Change {
     }
 }
 
-/// Performs one order for another command, and prints only warnings.
-pub fn quietly(client: &mut Client, order: &Order) -> Outcome {
-    let orders = [(order.clone(), Change::Needed)];
+/// Performs orders for another command, and prints only warnings.
+pub fn quietly(client: &mut Client, orders: &[Order]) -> Outcome {
+    let orders: Vec<_> = orders.iter().map(|order| (order.clone(), Change::Needed)).collect();
     let unconfirmed = drain_all(client, &orders, &Agent::unknown(), None, |_| (), &mut io::sink())?;
     fail_if_unconfirmed(&unconfirmed)
 }
 
-/// The same for several drains, unless they would cause an outage. Returns whether they are in force.
+/// The same for drains, unless they would cause an outage. Returns whether they are in force.
 pub fn quietly_if_safe(client: &mut Client, orders: &[Order]) -> Result<bool, Failure> {
     // A broken connection is no refusal.
     let refused =
