@@ -30,6 +30,8 @@ records! {
         pub seconds: u64 = "Seconds",
         /// What `status` shows beside the drain.
         pub reason: Text = "Reason",
+        /// Whether another change follows at once, with which this one is announced. It does not apply to the host.
+        pub has_more: bool = "More" unless false,
     }
 
     /// Body of `await-drain`.

@@ -290,6 +290,8 @@ records! {
         pub off: bool = "Off",
         /// Time after which the drain ends automatically; 0 for never.
         pub seconds: u64 = "Seconds",
+        /// Whether another change follows at once, with which this one is announced.
+        pub has_more: bool = "More" unless false,
     }
 
     /// Body of `heed`. The reply lists what is still blocking at the timeout.

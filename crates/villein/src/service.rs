@@ -107,6 +107,7 @@ impl Registration {
                 name: name.clone(),
                 off: false,
                 seconds: 2 * DRAIN_TIME.as_secs(),
+                has_more: false,
             }))
             .await?;
         let barrier =

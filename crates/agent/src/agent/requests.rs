@@ -26,8 +26,6 @@ use villein_rpc::response::refusal;
 
 impl Agent {
     pub(super) fn on_request(&mut self, Request { id, may_change, body }: Request, out: &mut Outbox) {
-        let today = self.clock.unix_seconds;
-        let drain = |off: bool, seconds| (!off).then(|| drain_for(seconds, today));
         let change = |change| instances::Input::Request(id, change);
         match body {
             Body::Join(join) => {
@@ -44,14 +42,7 @@ impl Agent {
             }
             Body::Reset => self.read_config(Some((id, EnrollmentChange::Reset)), out),
             Body::Expel(body) => self.send(cluster::Input::Expel(id, body.into(), self.abstains()), out),
-            Body::Drain(body) => self.send(health::Input::DrainHost(id, drain(body.off, body.seconds)), out),
-            Body::DrainService(body) => {
-                self.send(health::Input::DrainService(id, &body.name, drain(body.off, body.seconds)), out);
-            }
-            Body::DrainWithReason(body) => {
-                let (drain, reason) = (drain_for(body.seconds, today), DrainReason::new(&body.reason));
-                self.send(health::Input::DrainWithReason(id, &body.name, drain, &reason), out);
-            }
+            Body::Drain(_) | Body::DrainService(_) | Body::DrainWithReason(_) => self.on_drain(id, body, out),
             Body::Register(body) => {
                 self.send(change(Change::Register(body.into(), Vec::new(), KeptChecks::Added, None)), out);
             }
@@ -100,6 +91,31 @@ impl Agent {
 
     fn explain(&mut self, id: RequestId, node: &Text, out: &mut Outbox) {
         with_cx!(self, out, |cx| self.parts.why.begin(id, node, view!(self), cx));
+    }
+
+    fn on_drain(&mut self, id: RequestId, body: Body, out: &mut Outbox) {
+        let today = self.clock.unix_seconds;
+        let drain = |off: bool, seconds| (!off).then(|| drain_for(seconds, today));
+        match body {
+            Body::Drain(body) => self.send(health::Input::DrainHost(id, drain(body.off, body.seconds)), out),
+            Body::DrainService(body) => {
+                let drain = drain(body.off, body.seconds);
+                if body.has_more {
+                    self.send(health::Input::StageDrain(id, &body.name, drain, &DrainReason::default()), out);
+                } else {
+                    self.send(health::Input::DrainService(id, &body.name, drain), out);
+                }
+            }
+            Body::DrainWithReason(body) => {
+                let (drain, reason) = (drain_for(body.seconds, today), DrainReason::new(&body.reason));
+                if body.has_more && !body.name.is_empty() {
+                    self.send(health::Input::StageDrain(id, &body.name, Some(drain), &reason), out);
+                } else {
+                    self.send(health::Input::DrainWithReason(id, &body.name, drain, &reason), out);
+                }
+            }
+            _ => unreachable!("only the requests that change a drain are routed here"),
+        }
     }
 
     fn on_host_shutdown(&mut self, id: RequestId, out: &mut Outbox) {

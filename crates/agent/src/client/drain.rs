@@ -44,11 +44,14 @@ impl Target {
         let reason = reason.text().filter(|_| !off && (*self == Target::Host || !name.is_empty()));
         match (self, reason) {
             (Target::Shutdown, _) => Request::Retire,
-            (_, Some(reason)) => {
-                Request::DrainWithReason(DrainWithReason { name, seconds, reason: reason.into() })
-            }
+            (_, Some(reason)) => Request::DrainWithReason(DrainWithReason {
+                name,
+                seconds,
+                reason: reason.into(),
+                has_more: false,
+            }),
             (Target::Host, None) => Request::Drain(Drain { off, seconds }),
-            (_, None) => Request::DrainService(DrainService { name, off, seconds }),
+            (_, None) => Request::DrainService(DrainService { name, off, seconds, has_more: false }),
         }
     }
 

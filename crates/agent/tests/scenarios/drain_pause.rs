@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use villein_core::time::Duration;
 use villein_rpc::Request;
 use villein_rpc::drain::AwaitDrain;
-use villein_rpc::request::{Drain, Stream};
+use villein_rpc::request::{Drain, DrainService, Stream};
 use villein_rpc::response::Finding;
 
 /// The host that is drained, and another member.
@@ -120,4 +120,30 @@ fn barrier_with_a_successor_leaves_the_pause_to_it() {
     perform(&mut cluster, &Request::Drain(Drain::default()));
     assert!(!pauses(&mut cluster, AwaitDrain { has_more: true, ..AwaitDrain::default() }));
     assert!(pauses(&mut cluster, AwaitDrain::default()));
+}
+
+#[test]
+fn staged_drain_is_announced_with_the_next_one_or_soon_without_it() {
+    let service = |name: &str, port: u16| json!({"name": name, "port": port, "check": "none"});
+    let mut cluster =
+        hosts(DRAINED, json!({"services": [service("a", 1), service("b", 2), service("c", 3)]}));
+    let drain = |name: &str, has_more| {
+        Request::DrainService(DrainService { name: name.into(), has_more, ..DrainService::default() })
+    };
+    let drained = |cluster: &Cluster| {
+        let member = cluster.hosts[OTHER].agent.node().member(b"n2").expect("it has joined");
+        member.tags[&b"villein_services"[..]].to_string().matches('-').count()
+    };
+
+    perform(&mut cluster, &drain("a", true));
+    cluster.pass(Duration::from_millis(100));
+    assert_eq!(drained(&cluster), 0);
+    perform(&mut cluster, &drain("b", false));
+    cluster.pass(Duration::from_millis(50));
+    assert_eq!(drained(&cluster), 2);
+
+    // The client's next change was refused, so its barrier must not be confirmed for the old state.
+    perform(&mut cluster, &drain("c", true));
+    pauses(&mut cluster, AwaitDrain { service: "c".into(), ..AwaitDrain::default() });
+    assert_eq!(drained(&cluster), 3);
 }

@@ -62,7 +62,7 @@ fn drain(cluster: &mut Cluster, at: usize) {
         at,
         conn,
         1,
-        &Request::DrainService(DrainService { name: "db".into(), off: false, seconds: 0 }),
+        &Request::DrainService(DrainService { name: "db".into(), off: false, seconds: 0, has_more: false }),
     );
     while !cluster.hosts[at].written.contains_key(&Conn::Rpc(conn)) {
         cluster.pass(seconds(1) / 10);

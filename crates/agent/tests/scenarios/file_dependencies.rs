@@ -41,7 +41,8 @@ fn site(mut file: Value, template: &str) -> Cluster {
 }
 
 fn drain(cluster: &mut Cluster, at: usize, service: &str, off: bool) {
-    let request = Request::DrainService(DrainService { name: service.into(), off, seconds: 0 });
+    let request =
+        Request::DrainService(DrainService { name: service.into(), off, seconds: 0, has_more: false });
     cluster.request(at, CONN, 1, &request);
     cluster.pass(SECOND * 5);
 }

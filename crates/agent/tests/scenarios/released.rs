@@ -121,7 +121,7 @@ fn reasons_of_drains_and_checks_are_sent_and_listed_unchanged() {
     cluster.local_client(1, OPERATOR);
     for (name, reason) in [("@blue", "v2; see (reason: none)"), ("", "new disk")] {
         let mut bytes = Vec::new();
-        let drain = DrainWithReason { name: name.into(), seconds: 0, reason: reason.into() };
+        let drain = DrainWithReason { name: name.into(), seconds: 0, reason: reason.into(), has_more: false };
         Request::DrainWithReason(drain).encode(1, &mut bytes);
         cluster.client_sends(1, OPERATOR, &bytes);
         cluster.pass(seconds(10));

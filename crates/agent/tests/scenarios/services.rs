@@ -96,7 +96,7 @@ fn file(cluster: &Cluster, at: usize) -> &str {
 }
 
 fn drain(name: &str, off: bool, seconds: u64) -> Request {
-    Request::DrainService(DrainService { name: name.into(), off, seconds })
+    Request::DrainService(DrainService { name: name.into(), off, seconds, has_more: false })
 }
 
 fn barrier(service: &str, work: bool) -> Request {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use villein_agent::client::drain::{self, Answer, DrainClient, Order, Step, Target};
 use villein_model::service::ServiceName;
 use villein_rpc::drain::AwaitDrain;
-use villein_rpc::{Client, RpcError};
+use villein_rpc::{Client, Request, RpcError};
 
 use super::{Agent, Change};
 use crate::catalog::Catalog;
@@ -46,11 +46,13 @@ impl<'a> Batch<'a> {
 
         let mut batch = Batch { ended: Vec::new(), refusal: None };
         let mut begun = Vec::new();
-        for (order, change) in orders {
+        for (at, (order, change)) in orders.iter().enumerate() {
+            let has_more = orders[at + 1..].iter().any(|(order, change)| is_requested(order, *change));
+
             // No service returns while its host is drained, so the barrier gets the shortest timeout.
             let timeout_ns = if agent.blocks(order) { 1 } else { order.timeout_ns };
             let (mut drain, step) = DrainClient::start(Order { timeout_ns, ..order.clone() });
-            match drain.handle(make_change(client, step, order, *change)?) {
+            match drain.handle(make_change(client, step, (order, *change), has_more)?) {
                 Step::Await(barrier) => begun.push((order, *change, drain, barrier)),
                 Step::End(drain::Outcome::Refused(why)) => {
                     batch.refusal = Some(failed(context(order))(RpcError::Refused(why)));
@@ -82,12 +84,27 @@ impl<'a> Batch<'a> {
     }
 }
 
-fn make_change(client: &mut Client, step: Step, order: &Order, change: Change) -> Result<Answer, Failure> {
-    let Step::Change(request) = step else { unreachable!("a drain begins with its change") };
+/// The end of a drain is always requested, so that the agent refuses a misspelt target.
+fn is_requested(order: &Order, change: Change) -> bool {
+    change == Change::Needed || order.off
+}
 
-    // The end of a drain is always requested, so that the agent refuses a misspelt target.
-    if change == Change::AlreadyMade && !order.off {
+fn make_change(
+    client: &mut Client,
+    step: Step,
+    (order, change): (&Order, Change),
+    has_more: bool,
+) -> Result<Answer, Failure> {
+    let Step::Change(mut request) = step else { unreachable!("a drain begins with its change") };
+    if !is_requested(order, change) {
         return Ok(Answer::Done);
+    }
+
+    // A load balancer would reload for the first change alone, and apply the others a second later.
+    match &mut request {
+        Request::DrainService(body) => body.has_more = has_more,
+        Request::DrainWithReason(body) => body.has_more = has_more,
+        _ => {}
     }
     answer(client.perform(&request).map(|()| Answer::Done), context(order))
 }

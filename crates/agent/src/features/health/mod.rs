@@ -52,7 +52,7 @@ use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_core::snapshot::Restored;
 use villein_core::text::Text;
-use villein_core::time::Instant;
+use villein_core::time::{Duration, Instant};
 use villein_model::drain::{Drain, DrainKind, DrainReason, INSTANCE_MARK, Removal};
 use villein_model::io::tls::Validity;
 use villein_model::io::{ChildId, ChildStatus, Clock, FileContents, FileId};
@@ -64,6 +64,9 @@ use villein_model::text::escape;
 
 /// Checks of containers and registrations that run at once. If they all hang, handlers and the checks of the configuration still find room.
 const INSTANCE_CHECKS: usize = 64;
+
+/// Longest time that a drain waits for the further ones of its command. If the client has gone, it is announced without them.
+const STAGED_DRAIN: Duration = Duration::from_millis(250);
 
 /// The health feature.
 #[derive(Debug, Default)]
@@ -105,6 +108,8 @@ pub(crate) struct Health {
     abandoned: Vec<child::Command>,
     /// Time of the next attempt, if the last change was refused.
     retry: Option<Instant>,
+    /// When the staged drains are announced at the latest.
+    staged_until: Option<Instant>,
 }
 
 /// Inputs of [`Health`].
@@ -129,6 +134,8 @@ pub(crate) enum Input<'a> {
     DrainService(RequestId, &'a Text, Option<Drain>),
     /// A client begins or renews either kind of drain, and says why. An empty target is the host.
     DrainWithReason(RequestId, &'a Text, Drain, &'a DrainReason),
+    /// The same for a service or an instance, but the client's next change announces it, so that consumers get both together.
+    StageDrain(RequestId, &'a Text, Option<Drain>, &'a DrainReason),
     /// A client of the Consul API begins or ends either kind of drain.
     Maintenance(RequestId, &'a Maintenance),
     /// These are the registrations and containers of this host now.
@@ -149,6 +156,21 @@ pub(crate) enum Input<'a> {
     TagsChanged,
     /// The node's reply to a change of the health tags.
     Published(&'a Reply),
+}
+
+impl Input<'_> {
+    /// The client that asks for this change of the tags.
+    fn client(self) -> Option<RequestId> {
+        match self {
+            Input::DrainHost(client, _)
+            | Input::DrainService(client, ..)
+            | Input::DrainWithReason(client, ..)
+            | Input::StageDrain(client, ..)
+            | Input::Maintenance(client, _)
+            | Input::HostShutsDown(client) => Some(client),
+            _ => None,
+        }
+    }
 }
 
 impl Health {
@@ -179,11 +201,7 @@ impl Health {
     }
 
     pub(crate) fn handle(&mut self, input: Input<'_>, cx: &mut Cx<'_>) {
-        if let Input::DrainHost(client, _)
-        | Input::DrainService(client, ..)
-        | Input::DrainWithReason(client, ..)
-        | Input::Maintenance(client, _)
-        | Input::HostShutsDown(client) = input
+        if let Some(client) = input.client()
             && let Err(why) = cx.node.check_tags(&cx.node.local_member().tags)
         {
             return cx.respond(client, Response::Done(Err(why.to_string())));
@@ -225,6 +243,7 @@ impl Health {
             Input::DrainWithReason(client, name, drain, why) => {
                 self.drain_service(client, name, Some(drain), why, ordinary, cx);
             }
+            Input::StageDrain(client, name, drain, why) => self.stage_drain(client, name, drain, why, cx),
             Input::Maintenance(client, request) => self.on_maintenance(client, request, cx),
             Input::HostShutsDown(client) => {
                 self.shuts_down = true;
@@ -264,7 +283,7 @@ impl Health {
         checks
             .map(|check| check.deadline(self.is_running && (has_place || !check.rule.warms_up)))
             .chain(abandoned)
-            .chain([self.retry, self.next_expiry.map(|(at, _)| at)])
+            .chain([self.retry, self.staged_until, self.next_expiry.map(|(at, _)| at)])
             .flatten()
             .min()
     }
@@ -419,16 +438,44 @@ impl Health {
         kind: DrainKind,
         cx: &mut Cx<'_>,
     ) {
-        if let Err(why) = self.services.drain(name, drain, reason, kind, cx) {
+        match self.set_service_drain(name, drain, reason, kind, cx) {
+            Ok(()) => self.publish_for(client, cx),
+            Err(why) => cx.respond(client, Response::Done(Err(why))),
+        }
+    }
+
+    fn stage_drain(
+        &mut self,
+        client: RequestId,
+        name: &Text,
+        drain: Option<Drain>,
+        reason: &DrainReason,
+        cx: &mut Cx<'_>,
+    ) {
+        if let Err(why) = self.set_service_drain(name, drain, reason, DrainKind::Ordinary, cx) {
             return cx.respond(client, Response::Done(Err(why)));
         }
+        self.staged_until.get_or_insert(cx.clock.now + STAGED_DRAIN);
+        cx.emit(Effect::Reply(ReplyTo::Drained(client, cx.clock.now), Reply::Done));
+    }
+
+    /// Changes and stores the drain of a service or an instance, without announcing it.
+    fn set_service_drain(
+        &mut self,
+        name: &Text,
+        drain: Option<Drain>,
+        reason: &DrainReason,
+        kind: DrainKind,
+        cx: &mut Cx<'_>,
+    ) -> Result<(), String> {
+        self.services.drain(name, drain, reason, kind, cx)?;
         self.backup.on_request(name.to_string(), cx);
         let state =
             drain.map_or_else(|| "no longer drained".to_owned(), |drain| reason.after(&drain.to_string()));
         let state = escape::line(state.as_bytes());
         cx.log(Level::Info, "agent", &format!("{} is {state}", described(&name.to_string())));
         self.persist(cx);
-        self.publish_for(client, cx);
+        Ok(())
     }
 
     /// Runs the timers of all drains. Returns whether a drain has ended, or has another time of day.
@@ -482,6 +529,7 @@ impl Health {
         if may_run {
             self.listeners.refresh(cx);
         }
+        has_changed |= self.staged_until.is_some_and(|until| until <= cx.clock.now);
         if has_changed || self.retry.take_if(|at| *at <= cx.clock.now).is_some() {
             self.publish(cx);
         }
@@ -529,6 +577,7 @@ impl Health {
 
     /// Changes the tags if they do not match the state.
     fn publish(&mut self, cx: &mut Cx<'_>) {
+        self.staged_until = None;
         self.persist(cx);
         self.publish_list(cx);
         let (change, _) = self.change(cx);
@@ -540,6 +589,7 @@ impl Health {
 
     /// Changes the tags, and answers the client when the change has been broadcast.
     fn publish_for(&mut self, client: RequestId, cx: &mut Cx<'_>) {
+        self.staged_until = None;
         self.publish_list(cx);
         let (change, _) = self.change(cx);
         cx.emit(Effect::PublishHealth(ReplyTo::Drained(client, cx.clock.now), change));

@@ -243,10 +243,12 @@ impl<'a> Report<'a> {
 
     /// Whether the catalog has all that this feature has decided, given this host's list there.
     pub(crate) fn is_listed(self, list: Option<&List>) -> bool {
-        self.0
-            .list
-            .as_ref()
-            .is_some_and(|own| own.instances() == list.map_or(&[][..], |list| marker::split(list).0))
+        self.0.staged_until.is_none()
+            && self
+                .0
+                .list
+                .as_ref()
+                .is_some_and(|own| own.instances() == list.map_or(&[][..], |list| marker::split(list).0))
     }
 
     /// The service that the target of a drain belongs to, if it has an instance.

@@ -56,7 +56,12 @@ fn drain_instance(cluster: &mut Cluster, id: &str, off: bool) {
 
 pub(super) fn drain_instance_on(cluster: &mut Cluster, at: usize, id: &str, off: bool) {
     let name = format!("@{id}").into();
-    cluster.request(at, OPERATOR, 1, &Request::DrainService(DrainService { name, off, seconds: 0 }));
+    cluster.request(
+        at,
+        OPERATOR,
+        1,
+        &Request::DrainService(DrainService { name, off, seconds: 0, has_more: false }),
+    );
     cluster.pass(SECOND * 2);
     cluster.take(at, OPERATOR);
 }
