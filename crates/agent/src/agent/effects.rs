@@ -241,7 +241,13 @@ impl Agent {
                 self.send(duties::Input::Depart(departure), out);
                 self.propagate_duties_stopped(out);
             }
-            Transition::Stop => with_cx!(self, out, |cx| self.features.stop(cx)),
+            Transition::Stop => {
+                // Consumers finish their work while the leave propagates, and Serf always stays for that time.
+                if !self.has_consumers() && !self.settings.is_serf {
+                    self.node.hurry_leave();
+                }
+                with_cx!(self, out, |cx| self.features.stop(cx));
+            }
             Transition::Close(status) => {
                 self.report_members(out);
                 self.send(duties::Input::Close, out);

@@ -1,10 +1,12 @@
-//! The second that follows a drain: it is kept for every kind of consumer, and omitted without one.
+//! The second that follows a drain or a leave: it is kept for every kind of consumer, and omitted without one.
 
 use crate::lab::cluster::Cluster;
 use crate::lab::consul::Client;
-use crate::voters::{CLIENT, ask_on, cluster, initialized, seconds};
+use crate::voters::{CLIENT, ask_on, cluster, initialized, kill, seconds};
 use serde_json::{Value, json};
+use villein_agent::io::Input;
 use villein_core::time::Duration;
+use villein_model::io::Signal;
 use villein_rpc::Request;
 use villein_rpc::drain::AwaitDrain;
 use villein_rpc::request::{Drain, DrainService, Stream};
@@ -146,4 +148,34 @@ fn staged_drain_is_announced_with_the_next_one_or_soon_without_it() {
     perform(&mut cluster, &drain("c", true));
     pauses(&mut cluster, AwaitDrain { service: "c".into(), ..AwaitDrain::default() });
     assert_eq!(drained(&cluster), 3);
+}
+
+/// Whether the first agent needs a second to leave.
+fn stop_pauses(mut cluster: Cluster) -> bool {
+    let began = cluster.now;
+    cluster.give(0, Input::Signal(Signal::Interrupt));
+    while cluster.hosts[0].exit.is_none() {
+        cluster.pass(Duration::from_millis(10));
+    }
+    assert_eq!(cluster.hosts[0].exit, Some(0));
+    cluster.now.since(began) >= seconds(1)
+}
+
+#[test]
+fn stop_pauses_only_for_a_consumer_or_a_member_that_may_hear_it() {
+    assert!(!stop_pauses(cluster(&[json!({})])));
+    assert!(stop_pauses(cluster(&[json!({"event_handlers": ["member-leave=follow"]})])));
+
+    let pair = || cluster(&[json!({}), json!({})]);
+    assert!(stop_pauses(pair()));
+
+    let mut with_failed = pair();
+    kill(&mut with_failed, 1);
+    with_failed.pass(seconds(20));
+    assert!(stop_pauses(with_failed));
+
+    let mut with_left = pair();
+    with_left.give(1, Input::Signal(Signal::Interrupt));
+    with_left.pass(seconds(5));
+    assert!(!stop_pauses(with_left));
 }

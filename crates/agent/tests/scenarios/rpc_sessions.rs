@@ -1,7 +1,7 @@
 //! Clients that read slowly, send invalid input, are many, or have disconnected.
 
 use crate::lab::cluster::{Cluster, config_of};
-use crate::lab::{self, Lab, config, contains, handlers};
+use crate::lab::{self, Lab, config, contains, handlers, lingering_config};
 use proptest::prelude::*;
 use villein_agent::io::{Action, Input, Outbox};
 use villein_agent::limits::{
@@ -764,7 +764,7 @@ fn the_settings_show_no_token() {
 
 #[test]
 fn tokens_are_wanted_once_per_request() {
-    let mut lab = Lab::new(config().with(|dynamic| dynamic.rpc_auth = "sekret".into()));
+    let mut lab = Lab::new(lingering_config().with(|dynamic| dynamic.rpc_auth = "sekret".into()));
     lab.client(1);
     lab.request(1, 1, &Request::MembersFiltered(MemberFilter::default()));
     lab.request(1, 2, &Request::Auth(villein_rpc::request::Auth { auth_key: "wrong".into() }));
@@ -781,7 +781,9 @@ fn tokens_are_wanted_once_per_request() {
 
 #[test]
 fn all_clients_that_ask_for_a_leave_are_answered_before_the_end() {
-    let mut lab = Lab::with_clients([1, 2]);
+    let mut lab = Lab::new(lingering_config());
+    lab.client(1);
+    lab.client(2);
     lab.request(1, 7, &Request::Leave);
     lab.pass(Duration::from_millis(100));
     lab.request(2, 8, &Request::Leave);
@@ -795,7 +797,8 @@ fn all_clients_that_ask_for_a_leave_are_answered_before_the_end() {
 
 #[test]
 fn a_second_signal_fails_the_leave_of_a_client() {
-    let mut lab = Lab::with_clients([1]);
+    let mut lab = Lab::new(lingering_config());
+    lab.client(1);
     lab.request(1, 7, &Request::Leave);
     lab.signal(Signal::Interrupt);
     assert_eq!((lab.exit, &lab.closed[..]), (Some(1), &[1][..]));
@@ -870,7 +873,9 @@ fn an_agent_reports_a_stale_member_list() {
         assert_eq!(listing.members.len(), 1);
         listing.incomplete.to_string()
     };
-    let mut lab = Lab::with_clients([1, 2]);
+    let mut lab = Lab::new(lingering_config());
+    lab.client(1);
+    lab.client(2);
     assert_eq!(incomplete(&mut lab), "");
     lab.request(1, 7, &Request::Leave);
     assert_eq!(incomplete(&mut lab), "leaving");

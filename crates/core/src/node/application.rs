@@ -28,6 +28,11 @@ impl Node {
         self.due = earliest([self.due, Some(now)]);
     }
 
+    /// Has a later leave end without its [delay](crate::config::Config::leave_propagate_delay) if no other node could hear of it.
+    pub fn hurry_leave(&mut self) {
+        self.serf.hurry_leave();
+    }
+
     /// Has the node sync its snapshot without the usual pause, so that what it knows now outlasts a power failure.
     pub fn hurry_snapshot(&mut self, now: Instant) {
         self.due = earliest([self.due, self.serf.hurry_snapshot(now)]);

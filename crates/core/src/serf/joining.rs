@@ -46,6 +46,10 @@ impl Joining {
         Joining { joins: BTreeMap::new(), begun: 0 }
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        !self.joins.is_empty()
+    }
+
     /// Whether a running join must not bring earlier events.
     pub(super) fn ignores_old(&self) -> bool {
         self.joins.values().any(|join| join.ignore_old)

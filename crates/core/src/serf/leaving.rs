@@ -17,7 +17,7 @@ use crate::member::{Status, Tags};
 use crate::note::Note;
 use crate::swim::Swim;
 use crate::text::Text;
-use crate::time::Instant;
+use crate::time::{Duration, Instant};
 use crate::wire::message::{LeaveIntent, SerfMessage};
 use crate::wire::serf::encode_meta;
 
@@ -44,6 +44,8 @@ enum Wait {
 #[derive(Clone, Debug)]
 pub(super) struct Leaving {
     stage: Stage,
+    /// Whether the application has no use for the time in which the leave propagates.
+    is_hurried: bool,
     leavers: Vec<CommandId>,
     waits: BTreeMap<Token, Wait>,
     /// The members that this node has forced out while they seemed alive, each with the end of its race with their announcement.
@@ -52,7 +54,13 @@ pub(super) struct Leaving {
 
 impl Leaving {
     pub(super) fn new() -> Leaving {
-        Leaving { stage: Stage::Here, leavers: Vec::new(), waits: BTreeMap::new(), forced: BTreeMap::new() }
+        Leaving {
+            stage: Stage::Here,
+            is_hurried: false,
+            leavers: Vec::new(),
+            waits: BTreeMap::new(),
+            forced: BTreeMap::new(),
+        }
     }
 
     /// Whether neither a leave nor an absence has begun.
@@ -101,6 +109,10 @@ impl Serf {
             None => self.announce_death(swim, cx),
         }
         Ok(())
+    }
+
+    pub(crate) fn hurry_leave(&mut self) {
+        self.leaving.is_hurried = true;
     }
 
     /// Declares a failed member as left. A member that is alive refutes it.
@@ -269,6 +281,15 @@ impl Serf {
     }
 
     fn let_it_propagate(&mut self, cx: &mut Cx<'_>) {
-        self.timers.set(Due::Left, cx.now + self.settings.leave_propagate_delay);
+        let is_needless = self.leaving.is_hurried && !self.may_be_heard();
+        let delay = if is_needless { Duration::ZERO } else { self.settings.leave_propagate_delay };
+        self.timers.set(Due::Left, cx.now + delay);
+    }
+
+    /// Whether another node may still hear of the leave. A failed member may be alive, and a join may have reached one.
+    fn may_be_heard(&self) -> bool {
+        let mut others = self.members.entries().filter(|(identity, _)| *identity.name() != *self.home.name);
+        self.joining.is_running()
+            || others.any(|(_, entry)| entry.plain != Status::Left || entry.phase.is_open())
     }
 }

@@ -44,6 +44,13 @@ pub(crate) fn config() -> Settings {
     config
 }
 
+/// The same with a handler, for which even a lone agent stays a second after its leave.
+pub(crate) fn lingering_config() -> Settings {
+    let mut config = config();
+    config.dynamic.handlers = handlers(&["user=x"]);
+    config
+}
+
 /// Changes settings in ways that the struct update syntax cannot.
 pub(crate) trait Configure: Sized {
     /// Adds the generated files, checks, services and duties of this file.

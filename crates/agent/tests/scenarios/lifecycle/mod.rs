@@ -5,7 +5,7 @@ mod reload;
 mod reload_command;
 
 use crate::lab::cluster::{Cluster, config_of};
-use crate::lab::{Lab, config};
+use crate::lab::{Lab, config, lingering_config};
 use std::net::SocketAddr;
 use villein_agent::io::Input;
 use villein_config::Settings;
@@ -163,7 +163,7 @@ fn intervals_are_shown_in_minutes() {
 
 #[test]
 fn an_interrupt_leaves() {
-    let mut lab = Lab::new(config());
+    let mut lab = Lab::new(lingering_config());
     let mark = lab.printed.len();
     lab.signal(Signal::Interrupt);
     lab.signal(Signal::Hangup);
@@ -186,7 +186,7 @@ fn an_interrupt_leaves() {
 
 #[test]
 fn a_second_signal_ends_the_leave() {
-    let mut lab = Lab::new(config());
+    let mut lab = Lab::new(lingering_config());
     lab.signal(Signal::Interrupt);
     assert_eq!(lab.exit, None);
     let mark = lab.printed.len();
@@ -210,7 +210,7 @@ fn terminate_and_hangup() {
     assert_eq!(lab.exit, Some(1));
     assert!(lab.printed.contains("==> Caught signal: terminated\n"), "{}", lab.printed);
 
-    let mut config = config();
+    let mut config = lingering_config();
     config.dynamic.leave_on_terminate = true;
     let mut lab = Lab::new(config);
     lab.signal(Signal::Terminate);
@@ -246,7 +246,7 @@ fn a_skipped_leave_ends_at_once() {
 fn a_leave_over_slow_links_is_waited_for() {
     // The wait at the end of a leave is alone longer than the 3 s that are allowed after a signal.
     let leave = |profile: &str| {
-        let mut config = config();
+        let mut config = lingering_config();
         config.profile_name = profile.to_owned();
         config.node.leave_propagate_delay = Duration::from_secs(4);
         let mut lab = Lab::new(config);

@@ -1,7 +1,7 @@
 //! Reports of an agent to the service manager.
 
 use crate::lab::cluster::{Cluster, config_of};
-use crate::lab::{Lab, config};
+use crate::lab::{Lab, config, lingering_config};
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use villein_agent::io::Input;
@@ -198,7 +198,7 @@ fn a_leave_reports_stopping_with_its_timeout() {
 
 #[test]
 fn every_exit_is_notified() {
-    let mut leaves = Lab::new(supervised(config()));
+    let mut leaves = Lab::new(supervised(lingering_config()));
     leaves.client(1);
     notifications(&mut leaves);
     leaves.request(1, 1, &Request::Leave);
