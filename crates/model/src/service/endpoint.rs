@@ -97,6 +97,13 @@ pub(super) fn valid_service_as<'a>(listed: &'a catalog::Instance, id: &[u8]) -> 
     str::from_utf8(name).ok().filter(|_| is_id(id) && is_name(name) && has_target)
 }
 
+/// Whether an entry is healthy, and has no tag that would give it another [verdict](Endpoint::verdict) than passing.
+pub(super) fn is_passing(listed: &catalog::Instance) -> bool {
+    State::of_sign(listed.state) == State::Well
+        && !listed.definition.has_tag(UNAVAILABLE_TAG.as_bytes())
+        && !listed.definition.has_tag(WARNING_TAG.as_bytes())
+}
+
 /// The host name and the real port of an entry with port 0.
 pub(super) fn target(tags: &Tags) -> Option<(Option<String>, u16)> {
     let (name, port) = instance_parts(tags)?;
@@ -230,6 +237,23 @@ mod tests {
             replica.listed().definition
         });
         assert_eq!(one, other);
+    }
+
+    #[test]
+    fn entry_is_passing_exactly_if_its_verdict_is_and_it_is_not_drained() {
+        for state in [State::Well, State::Ill, State::Unknown, State::Drained] {
+            for (has_failure, has_warning) in [(false, false), (false, true), (true, false), (true, true)] {
+                let mut one = endpoint("+web:a:80");
+                one.service.state = state;
+                one.failure = has_failure.then(|| "the check fails".to_owned());
+                if has_warning {
+                    one.service.tags.insert(WARNING_TAG.into(), "true".into());
+                }
+
+                let expected = one.verdict().0 == Status::Passing && state != State::Drained;
+                assert_eq!(is_passing(&one.listed()), expected, "{one:?}");
+            }
+        }
     }
 
     #[test]

@@ -148,6 +148,11 @@ impl<'a> Instance<'a> {
         State::of_sign(self.entry.state)
     }
 
+    /// Whether its checks pass without a warning, and it is not drained itself. It saves decoding the tags.
+    pub fn is_passing(self) -> bool {
+        endpoint::is_passing(self.entry)
+    }
+
     /// Its service and its own tags, in the encoding that replicas share.
     pub fn definition(self) -> &'a Definition {
         &self.entry.definition

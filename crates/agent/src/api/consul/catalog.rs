@@ -7,7 +7,7 @@ use super::tags;
 use crate::api::listing::{Frame, Layout, Reader, Step};
 use crate::cx::Cx;
 use crate::records::discovery::entries::Entries;
-use crate::records::discovery::index::{Index, Topic};
+use crate::records::discovery::index::{Index, Topic, host_named};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -80,6 +80,11 @@ impl Resource {
             Resource::ServiceChecks(_) | Resource::NodeChecks(_) | Resource::Checks(_) => Some(Shape::Check),
             Resource::Coordinates | Resource::NodeCoordinate(_) => None,
         }
+    }
+
+    /// Whether it has no check that passes.
+    fn omits_passing(&self) -> bool {
+        matches!(self, Resource::Checks(Some(Status::Warning | Status::Critical)))
     }
 
     /// Whether a load balancer could learn of a drain from it.
@@ -303,10 +308,18 @@ fn push_host(host: &Provider, read: &Read, context: Context<'_>, step: &mut Step
             }
         }
         Resource::NodeChecks(_) | Resource::Checks(_) => {
-            step.spend(cost * (1 + host.len()));
+            step.spend(cost);
             push_checks(context.node_checks(member, context.has_warning(host)), read, step);
-            for endpoint in host.consul_instances().map(Instance::endpoint) {
-                push_checks(context.service_checks(member, &endpoint), read, step);
+
+            // This host shows the single checks of its instances, which can be ahead of the verdicts in its list.
+            let skips_passing = read.resource.omits_passing() && *member.name != *context.own_name;
+            for one in host.consul_instances() {
+                if skips_passing && one.is_passing() {
+                    step.scan(1);
+                } else {
+                    step.spend(cost);
+                    push_checks(context.service_checks(member, &one.endpoint()), read, step);
+                }
             }
         }
         _ => {
@@ -327,13 +340,7 @@ pub(super) fn is_missing(read: &Read, index: &Index, cx: &Cx<'_>) -> bool {
 
 /// The hosts that a response is about, in its order.
 fn hosts(Read { resource, filter, .. }: &Read, index: &Index, cx: &Cx<'_>) -> Vec<Arc<Provider>> {
-    // Consul's nodes include the hosts without an instance.
-    let host = |name: &[u8]| {
-        cx.services
-            .provider(name)
-            .cloned()
-            .or_else(|| Some(Arc::new(Provider::new(cx.node.member(name)?, None))))
-    };
+    let host = |name: &[u8]| host_named(name, cx);
     match resource {
         Resource::Service(name) | Resource::ServiceHealth(name) | Resource::ServiceChecks(name) => {
             filter.hosts(cx.services.providers_of(name.0.as_bytes()).cloned(), cx.node)
@@ -346,6 +353,9 @@ fn hosts(Read { resource, filter, .. }: &Read, index: &Index, cx: &Cx<'_>) -> Ve
             let in_any_case =
                 || host(&name.to_ascii_lowercase()).or_else(|| host(index.with_capitals(name)?));
             filter.hosts(host(name).or_else(in_any_case), cx.node)
+        }
+        Resource::Checks(_) if resource.omits_passing() => {
+            filter.hosts(index.not_passing(cx.node.name()).into_iter().filter_map(host), cx.node)
         }
         Resource::Nodes | Resource::Checks(_) | Resource::Coordinates => {
             filter.hosts(MemberHead::all(cx.node).filter_map(|member| host(member.name)), cx.node)

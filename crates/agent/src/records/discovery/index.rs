@@ -8,12 +8,14 @@ use super::entries::Entries;
 use crate::cx::Cx;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use villein_core::member::{MemberHead, Status};
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::out_of_service::OutOfService;
 use villein_model::service::changes::Change;
 use villein_model::service::check_state::CheckState;
-use villein_model::service::{Instance, Provider};
+use villein_model::service::{Health, Instance, Provider};
 
 /// Services without instances whose index is remembered. Beyond that, the watchers of all of them wake once.
 const INDEX_EMPTY_SERVICES: usize = 4096;
@@ -57,6 +59,8 @@ pub(crate) struct Index {
     hosts: BTreeMap<Topic, usize>,
     /// The names of members that have capitals, each after its lower case. Consul finds a node in any case.
     capitalised: BTreeSet<(Text, Text)>,
+    /// The hosts with a check that does not pass. This host may be missing, because the view lacks its single checks.
+    not_passing: BTreeSet<Text>,
     /// The earliest time at which watchers are woken again.
     next_wake: Instant,
     changed: Changed,
@@ -80,6 +84,7 @@ impl Index {
             indexes: BTreeMap::new(),
             hosts: BTreeMap::new(),
             capitalised: BTreeSet::new(),
+            not_passing: BTreeSet::new(),
             next_wake: Instant::ORIGIN,
             changed: Changed::default(),
             entries: Entries::default(),
@@ -113,17 +118,31 @@ impl Index {
         following.next().map(|(_, found)| found).filter(|found| found.eq_ignore_ascii_case(name))
     }
 
+    /// The hosts that can have a check with a warning or a critical one, sorted by name.
+    pub(crate) fn not_passing<'a>(&'a self, own_name: &'a [u8]) -> BTreeSet<&'a [u8]> {
+        self.not_passing.iter().map(|name| &**name).chain([own_name]).collect()
+    }
+
     /// Begins to follow changes. An agent without clients does not pay for that.
     pub(crate) fn activate(&mut self, cx: &Cx<'_>) {
         if self.last == 0 {
             self.hosts = host_counts(cx);
             self.capitalised = capitalised(cx);
+            self.not_passing = not_passing(cx);
             self.advance_all(cx.clock.unix_seconds);
             self.entries.first = self.last;
         }
         debug_assert!(
             !cx.node.verifies_views() || self.hosts == host_counts(cx),
             "the services of the index follow the hosts"
+        );
+        debug_assert!(
+            !cx.node.verifies_views()
+                || self
+                    .not_passing
+                    .symmetric_difference(&not_passing(cx))
+                    .all(|name| **name == *cx.node.name()),
+            "the index knows the hosts with a check that does not pass"
         );
     }
 
@@ -140,6 +159,12 @@ impl Index {
             } else {
                 self.capitalised.remove(&key);
             }
+        }
+
+        if change.now.is_none_or(is_passing) {
+            self.not_passing.remove(change.name);
+        } else {
+            self.not_passing.insert(change.name.clone());
         }
 
         let [was_offered, offered]: [BTreeSet<_>; 2] = [change.before, change.now]
@@ -211,6 +236,30 @@ impl Index {
     }
 }
 
+/// The state of a member. Consul's nodes include the hosts without an instance, which the view of services lacks.
+pub(crate) fn host_named(name: &[u8], cx: &Cx<'_>) -> Option<Arc<Provider>> {
+    match cx.services.provider(name) {
+        Some(host) => Some(host.clone()),
+        None => Some(Arc::new(Provider::new(cx.node.member(name)?, None))),
+    }
+}
+
+/// Whether all checks pass that other hosts show for this one.
+fn is_passing(host: &Provider) -> bool {
+    host.member.status == Status::Alive
+        && OutOfService::of(&host.member.tags).is_none()
+        && !host.has_warning()
+        && host.consul_instances().all(Instance::is_passing)
+}
+
+fn not_passing(cx: &Cx<'_>) -> BTreeSet<Text> {
+    let hosts = MemberHead::all(cx.node).filter_map(|member| host_named(member.name, cx));
+    hosts
+        .filter(|host| host.health != Health::Gone && !is_passing(host))
+        .map(|host| host.member.name.clone())
+        .collect()
+}
+
 fn host_counts(cx: &Cx<'_>) -> BTreeMap<Topic, usize> {
     let offered = cx.services.host_counts().into_iter().filter(|(_, hosts)| *hosts > 0);
     offered.map(|(name, hosts)| (Topic::service(&String::from_utf8_lossy(name)), hosts)).collect()
@@ -245,5 +294,27 @@ mod tests {
 
         index.on_change(&Change::new(&name, Some(&host), None), 0);
         assert!(index.with_capitals(b"web1").is_none() && index.hosts.is_empty());
+    }
+
+    #[test]
+    fn index_lists_a_host_only_while_one_of_its_checks_does_not_pass() {
+        let mut index = Index::new([0; 32]);
+        index.activate(&TestCx::new(config()).cx());
+        let name = Text::from("web1");
+        let passing = provider("", "+web:a:80 +web:b:81");
+        let failing = provider("", "+web:a:80 !web:b:81");
+
+        let mut before = None;
+        for (now, is_listed) in [
+            (Some(&passing), false),
+            (Some(&failing), true),
+            (Some(&passing), false),
+            (Some(&failing), true),
+            (None, false),
+        ] {
+            index.on_change(&Change::new(&name, before, now), 0);
+            assert_eq!(index.not_passing(b"own").contains(&*name), is_listed);
+            before = now;
+        }
     }
 }

@@ -30,6 +30,45 @@ fn warning_of_a_host_check_is_not_passing_on_any_agent_and_changes_nothing_else(
     assert_eq!(hosts(&watcher.reply(cluster).expect("it has changed")), "s1 s2");
 }
 
+/// Asserts that each status selects from `any`, on a host without instances and on one with them. Returns the critical checks.
+#[track_caller]
+fn critical_checks(cluster: &mut Cluster) -> String {
+    for at in [LB, S1] {
+        for status in ["passing", "warning", "critical"] {
+            let selected = get(cluster, at, &format!("/v1/health/state/{status}")).json();
+            let filtered = get(cluster, at, &format!("/v1/health/state/any?filter=Status=={status}")).json();
+            assert_eq!(selected, filtered, "{status} at {at}");
+        }
+    }
+    get(cluster, LB, "/v1/health/state/critical").column("/CheckID")
+}
+
+#[test]
+fn checks_of_one_status_follow_every_kind_of_change() {
+    let cluster = &mut site();
+    assert_eq!(critical_checks(cluster), "");
+
+    register(cluster, S2, &json!({"TTL": "1h"}));
+    assert_eq!(critical_checks(cluster), "service:app");
+    for (change, critical) in [
+        ("check/warn/service:app", ""),
+        ("check/fail/service:app", "service:app"),
+        ("check/pass/service:app", ""),
+        ("service/maintenance/app?enable=true", "_service_maintenance:app"),
+        ("service/deregister/app", ""),
+        ("maintenance?enable=true", "_node_maintenance"),
+        ("maintenance?enable=false", ""),
+    ] {
+        put(cluster, S2, &format!("/v1/agent/{change}"), "");
+        cluster.pass(SECOND * 5);
+        assert_eq!(critical_checks(cluster), critical, "{change}");
+    }
+
+    crate::voters::kill(cluster, S2);
+    cluster.pass(SECOND * 60);
+    assert_eq!(critical_checks(cluster), "serfHealth");
+}
+
 #[test]
 fn filter_on_what_only_the_own_agent_knows_is_noted() {
     let cluster = &mut site();
