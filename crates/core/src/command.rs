@@ -94,6 +94,9 @@ pub enum Command {
     /// Keep in the snapshot why this node takes no work, so that it is known after a restart; an empty text says that it
     /// does. Reply: [`Reply::Done`].
     RememberDrained(Text),
+    /// The same for a text that has the same drains as the last one. If both are long, only their difference is written, which
+    /// release 0.9 does not read. Reply: [`Reply::Done`].
+    AmendDrained(Text),
     /// Call the application of another node, and say something first. Both nodes must speak the native dialect. Reply:
     /// [`Reply::Calling`]; then come events with the ID of the call.
     Call {

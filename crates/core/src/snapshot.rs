@@ -7,6 +7,7 @@
 //! snapshot. A line that cannot be understood is skipped and noted, and does not affect other lines.
 
 mod delivered;
+mod edit;
 pub(crate) mod owner;
 mod record;
 pub(crate) mod standing;
@@ -14,6 +15,7 @@ mod unshared_key;
 pub(crate) mod whole;
 
 pub(crate) use self::delivered::Delivered;
+pub(crate) use self::edit::Edit;
 pub use self::owner::Owner;
 pub(crate) use self::record::Record;
 pub use self::standing::Standing;
@@ -95,7 +97,7 @@ impl Restored {
 }
 
 /// Beginnings of all kinds of records.
-const KEYS: [&[u8]; 26] = [
+const KEYS: [&[u8]; 27] = [
     b"alive: ",
     b"not-alive: ",
     b"clock: ",
@@ -116,6 +118,7 @@ const KEYS: [&[u8]; 26] = [
     b"# seed: ",
     b"# answered: ",
     b"# drained: ",
+    b"# drained-edit: ",
     b"# standing: ",
     b"# owner: ",
     b"# unshared-key: ",
@@ -272,6 +275,7 @@ impl Known {
             Record::UnsharedKey(fingerprint) => self.unshared_key = Some(fingerprint),
             Record::FileStamp(file, stamp) => self.put_file_stamp(file, stamp),
             Record::Drained(why) => self.drained = why,
+            Record::DrainedEdit(edit) => edit.apply(&mut self.drained),
             // A drain and tags are meant for the host, which may leave and come back.
             Record::Leave => {
                 let Known { owner, drained, own_tags, unshared_key, .. } = std::mem::take(self);
@@ -324,7 +328,8 @@ impl Known {
             | Record::Standing(_)
             | Record::UnsharedKey(_)
             | Record::FileStamp(..)
-            | Record::Drained(_) => return,
+            | Record::Drained(_)
+            | Record::DrainedEdit(_) => return,
         };
         if time <= limits::CLOCK_LEAP {
             *clock = time.max(*clock);

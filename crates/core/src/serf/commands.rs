@@ -60,6 +60,7 @@ impl Serf {
             Command::KeyringKept { token, result } => done(self.on_keyring_kept(token, result, cx)),
             Command::RememberSeeds(seeds) => done(self.snapshot.on_seeds(seeds, cx)),
             Command::RememberDrained(why) => done(self.snapshot.on_drained(why, cx)),
+            Command::AmendDrained(why) => done(self.snapshot.on_drained_amended(why, cx)),
             Command::RememberTags(tags) => done(self.snapshot.on_own_tags(tags, cx)),
             Command::Call { to, body } => {
                 Some(Reply::Calling { call: swim.call(to, body, cx).ok_or(CommandError::Busy)? })

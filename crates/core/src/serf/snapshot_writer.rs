@@ -16,7 +16,7 @@ use crate::member::{MemberEventKind, Status};
 use crate::note::Note;
 use crate::snapshot::owner::Owner;
 use crate::snapshot::standing::Standing;
-use crate::snapshot::{Details, Known, Record, Snapshot};
+use crate::snapshot::{Details, Edit, Known, Record, Snapshot};
 use crate::text::Text;
 use crate::time::{Duration, Instant, earlier};
 use crate::wire::message::Offer;
@@ -36,6 +36,9 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between two attempts to rewrite the file after a failure, and between two notes about failures
 /// (gossip.md 15.2).
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Bytes of the longest text about drains that is always written whole. A sync costs the disk a page, however short the line.
+const SHORT_DRAINED: usize = 1024;
 
 /// The snapshot file as this node knows it.
 #[derive(Clone, Debug)]
@@ -268,6 +271,15 @@ impl SnapshotWriter {
         }
     }
 
+    /// The same for a text with unchanged drains. It has a part for each instance of this host, and usually differs in one.
+    pub(super) fn on_drained_amended(&mut self, why: Text, cx: &mut Cx<'_>) {
+        if self.known.drained.len().min(why.len()) <= SHORT_DRAINED {
+            self.on_drained(why, cx);
+        } else if self.known.drained != why {
+            self.record_at_once(Record::DrainedEdit(Edit::between(&self.known.drained, &why)), cx);
+        }
+    }
+
     /// Records the tags of this node that were set by command.
     pub(super) fn on_own_tags(&mut self, tags: Text, cx: &mut Cx<'_>) {
         if self.known.own_tags != tags {
@@ -311,6 +323,10 @@ impl SnapshotWriter {
 
     /// Writes everything that waits, because the node stops.
     pub(super) fn on_stop(&mut self, now: Instant, out: &mut Outbox) {
+        // A long text may end in edits, which a downgrade would lose.
+        if self.on && self.known.drained.len() > SHORT_DRAINED {
+            self.put(Record::Drained(self.known.drained.clone())).expect("a drain is always possible");
+        }
         self.flush(now, out);
         if self.sync_at.is_some() {
             self.sync(now, out);

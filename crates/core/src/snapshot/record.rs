@@ -2,6 +2,7 @@
 //!
 //! The invariant: what is written is read as the same record.
 
+use super::edit::Edit;
 use super::owner::Owner;
 use super::shown;
 use super::standing::Standing;
@@ -44,6 +45,8 @@ pub(crate) enum Record {
     Answered(Text, SocketAddr),
     /// Why this node takes no work; empty if it does.
     Drained(Text),
+    /// A change of that text.
+    DrainedEdit(Edit),
     /// What the application has concluded from silence.
     Standing(Standing),
     /// The node that writes the file.
@@ -127,6 +130,7 @@ impl Record {
             b"answered: " => escaped_member().map(|(name, addr)| Record::Answered(name, addr))?,
             b"seed: " => Record::Seed(unescaped(value)),
             b"drained: " => Record::Drained(unescaped(value)),
+            b"drained-edit: " => Record::DrainedEdit(Edit::decode(&unescaped(value))?),
             b"standing: " => Record::Standing(Standing::parse(value)?),
             b"unshared-key: " => Record::UnsharedKey(std::str::from_utf8(value).ok()?.parse().ok()?),
             b"file: " => {
@@ -188,6 +192,7 @@ impl Record {
             }
             Record::Seed(seed) => write_text("seed", seed, out),
             Record::Drained(why) => write_text("drained", why, out),
+            Record::DrainedEdit(edit) => write_text("drained-edit", &edit.encode(), out),
             Record::Owner(Owner { name, addr, machine }) => {
                 write_comment("owner", name, out);
                 writeln!(out, " {addr} {machine:x}")

@@ -17,7 +17,7 @@ use villein_config::values::{binds_private, keyring, keyring_text};
 use villein_config::{File, UNJOINED_EXTENSION};
 
 /// The records of a snapshot that describe this host, and not its cluster.
-const HOST_RECORDS: [&[u8]; 3] = [b"# owner: ", b"# drained: ", b"# own-tags: "];
+const HOST_RECORDS: [&[u8]; 4] = [b"# owner: ", b"# drained: ", b"# drained-edit: ", b"# own-tags: "];
 
 /// Returns the enrollment for this run. `Err` is the message for the operator.
 pub(super) fn complete(file: &File) -> Result<Resolved, String> {

@@ -100,6 +100,8 @@ pub(crate) struct Health {
     is_awaited: bool,
     /// The [`SavedHealth`] that was stored last, as text.
     stored: String,
+    /// The same without the results of checks; `None` until this run has stored it.
+    stored_drains: Option<SavedHealth>,
     /// What the tags file has as drained, until the start.
     file_drains: Vec<Option<String>>,
     /// Number of changes of the tags that are being broadcast.
@@ -568,10 +570,19 @@ impl Health {
         if text.is_empty() && !self.stored.is_empty() && cx.settings.tags_file.is_some() {
             NOT_DRAINED.clone_into(&mut text);
         }
-        if self.stored != text {
-            self.stored.clone_from(&text);
+        if self.stored == text {
+            return;
+        }
+        self.stored.clone_from(&text);
+
+        saved.forget_results();
+        saved.services.retain(|service| service.drain.is_some());
+        if self.stored_drains.as_ref() == Some(&saved) {
+            cx.command(ReplyTo::Nobody, Command::AmendDrained(text.into()));
+        } else {
             cx.command(ReplyTo::Nobody, Command::RememberDrained(text.into()));
-            keep_drains_without_snapshot(saved, cx);
+            keep_drains_without_snapshot(&saved, cx);
+            self.stored_drains = Some(saved);
         }
     }
 
@@ -597,11 +608,10 @@ impl Health {
 }
 
 /// Stores the drains in the run directory. That does nothing if the agent has a snapshot.
-fn keep_drains_without_snapshot(mut saved: SavedHealth, cx: &mut Cx<'_>) {
-    if saved.drain.is_none() && saved.services.iter().all(|service| service.drain.is_none()) {
+fn keep_drains_without_snapshot(saved: &SavedHealth, cx: &mut Cx<'_>) {
+    if saved.drain.is_none() && saved.services.is_empty() {
         return StateFile::Health.remove(cx);
     }
-    saved.forget_results();
     StateFile::Health.write(saved.to_string().into_bytes(), cx);
 }
 
