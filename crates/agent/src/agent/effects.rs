@@ -14,6 +14,7 @@ use crate::monitor::config::Setback;
 use crate::ops::reload::Answer;
 use crate::ops::status;
 use std::path::Path;
+use std::sync::Arc;
 use villein_config::entry::service::ServiceRule;
 use villein_core::command::{Command, CommandId};
 use villein_core::crypto::Keyring;
@@ -134,7 +135,7 @@ impl Agent {
         self.send(store::Input::ForcedOut(name), out);
     }
 
-    fn on_discovered(&mut self, rules: &[ServiceRule], out: &mut Outbox) {
+    fn on_discovered(&mut self, rules: &[Arc<ServiceRule>], out: &mut Outbox) {
         self.send(health::Input::Discovered(rules), out);
         self.consul.on_instances_changed(self.clock.now);
     }

@@ -4,6 +4,7 @@
 //! process is an [`Action`](crate::io::Action) instead.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::fanout::FanOut;
 use super::file_stamps::FileKey;
@@ -57,7 +58,7 @@ pub(crate) enum Effect {
     /// Begin or end a drain for a client of the Consul API.
     Maintenance(RequestId, Maintenance),
     /// These are the registrations and containers of this host now.
-    Discovered(Vec<ServiceRule>),
+    Discovered(Vec<Arc<ServiceRule>>),
     /// These are the checks of the host that clients have registered now.
     HostChecks(Vec<CheckRule>),
     /// These are the states of single checks now.

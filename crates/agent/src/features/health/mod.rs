@@ -29,6 +29,7 @@ pub(crate) use self::saved::without_drains;
 pub(crate) use self::trial::Trial;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use self::backup::Backup;
 use self::check::Check;
@@ -141,7 +142,7 @@ pub(crate) enum Input<'a> {
     /// A client of the Consul API begins or ends either kind of drain.
     Maintenance(RequestId, &'a Maintenance),
     /// These are the registrations and containers of this host now.
-    Discovered(&'a [ServiceRule]),
+    Discovered(&'a [Arc<ServiceRule>]),
     /// These are the checks of the host that clients have registered now.
     HostChecks(&'a [CheckRule]),
     /// A client takes the host out of service until the next boot.
@@ -320,7 +321,7 @@ impl Health {
         }
     }
 
-    fn update_services(&mut self, discovered: Option<&[ServiceRule]>, cx: &mut Cx<'_>) {
+    fn update_services(&mut self, discovered: Option<&[Arc<ServiceRule>]>, cx: &mut Cx<'_>) {
         self.services.update(discovered, &mut self.abandoned, cx);
         self.listeners.watch(self.services.ports());
         self.publish(cx);

@@ -3,7 +3,8 @@
 //! An instance is out of service until its checks have passed: after a boot, when it is new, and after a drain. Twins have
 //! their own checks, but count as one instance in all that is not meant for the Consul API.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use super::check::Check;
 use super::drains::{Drains, Expiry, applies, covers, target_of};
@@ -70,27 +71,32 @@ impl Services {
     /// Applies the services of the configuration, and the `discovered` ones if they have changed.
     pub(super) fn update(
         &mut self,
-        discovered: Option<&[ServiceRule]>,
+        discovered: Option<&[Arc<ServiceRule>]>,
         abandoned: &mut Vec<Command>,
         cx: &mut Cx<'_>,
     ) {
         let (files, boot) = (&cx.settings.dynamic.services, Some(&*cx.settings.process_env.boot));
         let known = self.all.iter().map(|local| &local.rule).filter(|rule| rule.source != Source::File);
-        let mut others: Vec<ServiceRule> = discovered.map_or_else(|| known.cloned().collect(), <[_]>::to_vec);
+        let mut others = match discovered {
+            Some(rules) => rules.to_vec(),
+            None => known.cloned().map(Arc::new).collect(),
+        };
         others.retain(|rule| !rule.is_shadowed_by(files));
         let stored = self.unclaimed.take_if(|_| discovered.is_some()).unwrap_or_default();
         self.follow_renames(&others);
-        let mut before: BTreeMap<String, LocalService> =
-            self.all.drain(..).map(|local| (local.label().to_owned(), local)).collect();
-        for rule in files.iter().cloned().chain(others) {
-            let mut local = match before.remove(&rule.checks[0].name) {
-                Some(local) => local.changed(rule, abandoned, cx.clock.now),
-                None => LocalService::new(rule, &stored, boot, cx.clock.now),
+
+        let mut before = VecDeque::from(std::mem::take(&mut self.all));
+        self.all.reserve(files.len() + others.len());
+        for rule in files.iter().chain(others.iter().map(|rule| &**rule)) {
+            let mut local = match take_predecessor(&mut before, rule) {
+                Some(local) if local.rule == *rule => local,
+                Some(local) => local.changed(rule.clone(), abandoned, cx.clock.now),
+                None => LocalService::new(rule.clone(), &stored, boot, cx.clock.now),
             };
             local.follow_reports(abandoned, cx);
             self.all.push(local);
         }
-        for mut removed in before.into_values().flat_map(|local| local.checks) {
+        for mut removed in before.into_iter().flat_map(|local| local.checks) {
             removed.abandon(abandoned);
         }
         self.match_drains(cx);
@@ -102,7 +108,7 @@ impl Services {
     }
 
     /// Lets the health of a container follow `docker rename`.
-    fn follow_renames(&mut self, rules: &[ServiceRule]) {
+    fn follow_renames(&mut self, rules: &[Arc<ServiceRule>]) {
         let running: BTreeMap<_, _> = rules.iter().filter_map(|rule| Some((run_of(rule)?, rule))).collect();
         for local in &mut self.all {
             let Some(new) = run_of(&local.rule).and_then(|run| running.get(&run)) else { continue };
@@ -393,6 +399,15 @@ impl Services {
     pub(super) fn serves(&self, target: &str) -> Option<bool> {
         self.meant(target).map(|local| self.state(local) == State::Well).max()
     }
+}
+
+/// Takes out the instance that has the label of this rule. Instances keep their order, so it is usually the first.
+fn take_predecessor(all: &mut VecDeque<LocalService>, rule: &ServiceRule) -> Option<LocalService> {
+    let has_label = |local: &LocalService| local.label() == rule.checks[0].name;
+    // A container may have been renamed to the name of one that has just gone.
+    let same_run = all.iter().position(|local| has_label(local) && run_of(&local.rule) == run_of(rule));
+    let position = same_run.or_else(|| all.iter().position(has_label))?;
+    all.remove(position)
 }
 
 /// Whether a socket of this host serves the instance.

@@ -6,6 +6,7 @@ use crate::cx::request::Response;
 use crate::cx::testing::{CLIENT, TestCx};
 use crate::io::{Action, Outbox};
 use std::collections::VecDeque;
+use std::sync::Arc;
 use villein_config::entry::registration;
 use villein_config::entry::service::{ReportedState, Source};
 use villein_config::raw::RawCheck;
@@ -224,7 +225,7 @@ fn health_and_drain_follow_a_renamed_container() {
             is_verified: true,
             main: None,
         };
-        registration::parse(&request, source, [127, 0, 0, 1].into()).expect("it is valid").0
+        Arc::new(registration::parse(&request, source, [127, 0, 0, 1].into()).expect("it is valid").0)
     };
     let (mut health, mut test) = start(config(), "");
     health.handle(Input::Discovered(&[container("a", 1)]), &mut test.cx());
@@ -255,7 +256,7 @@ fn while_docker_is_away_a_check_only_takes_a_container_out() {
             main: None,
         };
         let (rule, _) = registration::parse(&request, source, [127, 0, 0, 1].into()).expect("it is valid");
-        health.handle(Input::Discovered(&[rule]), &mut test.cx());
+        health.handle(Input::Discovered(&[Arc::new(rule)]), &mut test.cx());
         health.handle(Input::Tick, &mut test.cx());
         let probes = test.out.actions().filter_map(|action| match action {
             Action::Probe { id, .. } | Action::ProbeUrl { id, .. } => Some(id),

@@ -4,6 +4,7 @@
 //! one that is not. A rejected instance affects no other.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::cx::Cx;
 use crate::cx::request::RegisterError;
@@ -18,6 +19,21 @@ use villein_model::text::escape;
 /// An instance, or why its description is invalid.
 pub(super) type Candidate = Result<ServiceRule, Rejection>;
 
+/// The same with its footprint.
+pub(super) type Measured = Result<Arc<Footprint>, Rejection>;
+
+/// An instance with all that it takes on this host. Each admission visits all instances, so this is worked out beforehand.
+#[derive(Debug)]
+pub(super) struct Footprint {
+    pub(super) rule: Arc<ServiceRule>,
+    subject: String,
+    place: (ServiceName, String),
+    /// Its room in the list, without any entry that it shares with twins.
+    pub(super) own_size: Size,
+    /// The room of that entry, while this twin speaks for all.
+    shared_size: Option<Size>,
+}
+
 /// An instance that is not announced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rejection {
@@ -30,7 +46,8 @@ pub(crate) struct Rejection {
 
 #[derive(Debug, Default)]
 pub(super) struct Admission {
-    pub(super) admitted: Vec<ServiceRule>,
+    /// Sorted by ID.
+    admitted: Vec<Arc<Footprint>>,
     pub(super) rejected: Vec<Rejection>,
     /// Whether an instance was rejected because the cluster is full, which other hosts can change.
     awaits_room: bool,
@@ -38,20 +55,42 @@ pub(super) struct Admission {
 
 /// What the instances so far have taken.
 #[derive(Default)]
-struct Taken {
+struct Taken<'a> {
     size: Size,
     /// The subject that has each ID.
-    ids: BTreeMap<String, String>,
+    ids: BTreeMap<&'a str, &'a str>,
     /// The instances by the IDs under which they are announced.
-    instances: BTreeMap<String, Announced>,
+    instances: BTreeMap<&'a str, Announced<'a>>,
     /// The ID of the instance at each address of a service.
-    places: BTreeMap<(ServiceName, String), String>,
+    places: BTreeMap<&'a (ServiceName, String), &'a str>,
 }
 
-struct Announced {
-    subject: String,
+struct Announced<'a> {
+    subject: &'a str,
     /// For twins, the room for the entry that they share. Any of them may come to speak for all.
     shared: Option<Size>,
+}
+
+impl Footprint {
+    pub(super) fn new(rule: ServiceRule, cx: &Cx<'_>) -> Footprint {
+        let own_size = match &rule.twin {
+            Some(twin) => Size::of(&twin.own_entry(rule.endpoint.clone()).listed()),
+            None => Size::of(&rule.endpoint.listed()),
+        };
+        let shared_size =
+            rule.twin.as_ref().map(|twin| Size::of(&twin.shared_entry(rule.endpoint.clone()).listed()));
+        Footprint {
+            subject: subject(&rule),
+            place: place(&rule.endpoint, cx),
+            own_size,
+            shared_size,
+            rule: Arc::new(rule),
+        }
+    }
+
+    fn id(&self) -> &str {
+        &self.rule.endpoint.id
+    }
 }
 
 fn subject(rule: &ServiceRule) -> String {
@@ -73,14 +112,6 @@ pub(super) fn place(endpoint: &Endpoint, cx: &Cx<'_>) -> (ServiceName, String) {
     (ServiceName(endpoint.service.name.clone()), at)
 }
 
-/// The room that a rule takes in the list, without any entry that it shares with twins.
-pub(super) fn own_size(rule: &ServiceRule) -> Size {
-    match &rule.twin {
-        Some(twin) => Size::of(&twin.own_entry(rule.endpoint.clone()).listed()),
-        None => Size::of(&rule.endpoint.listed()),
-    }
-}
-
 /// Whether instances of this size fit, and leave the markers their room. Abandoned twins must not push out a duty.
 pub(super) fn has_room(size: Size, cx: &Cx<'_>) -> bool {
     let markers = cx.lists.get(cx.node.name()).map_or_default(|own| marker::split(own).1);
@@ -93,9 +124,13 @@ fn elsewhere(cx: &Cx<'_>) -> Size {
     cx.lists.total() - cx.lists.get(cx.node.name()).map_or_default(|own| own.size())
 }
 
+fn configured(cx: &Cx<'_>) -> Vec<Footprint> {
+    cx.settings.dynamic.services.iter().map(|rule| Footprint::new(rule.clone(), cx)).collect()
+}
+
 impl Admission {
     /// The admission of an agent that starts. Its instances were there before it, so the limit of the cluster spares them.
-    pub(super) fn first(candidates: Vec<Candidate>, cx: &mut Cx<'_>) -> Admission {
+    pub(super) fn first(candidates: &[Measured], cx: &mut Cx<'_>) -> Admission {
         let known =
             Admission { admitted: candidates.iter().flatten().cloned().collect(), ..Admission::default() };
         let admission = known.next(candidates, cx);
@@ -105,59 +140,80 @@ impl Admission {
     }
 
     /// The admission that follows this one.
-    pub(super) fn next(&self, mut candidates: Vec<Candidate>, cx: &Cx<'_>) -> Admission {
-        let (mut next, mut taken) = (Admission::default(), Taken::default());
-        for rule in &cx.settings.dynamic.services {
-            taken.add(rule, cx);
+    pub(super) fn next(&self, candidates: &[Measured], cx: &Cx<'_>) -> Admission {
+        let configured = configured(cx);
+        let mut taken = Taken::default();
+        for one in &configured {
+            taken.add(one);
         }
-        let known: BTreeSet<String> = self.admitted.iter().map(subject).collect();
-        candidates.sort_by_cached_key(|candidate| {
-            !candidate.as_ref().is_ok_and(|rule| known.contains(&subject(rule)))
-        });
+
+        let subjects = self.subjects();
+        let (known, new): (Vec<&Measured>, Vec<&Measured>) = candidates
+            .iter()
+            .partition(|candidate| candidate.as_ref().is_ok_and(|one| subjects.contains(&*one.subject)));
+
+        let mut next = Admission::default();
         let elsewhere = elsewhere(cx);
-        for candidate in candidates {
-            let checked = candidate.and_then(|rule| {
-                let size = taken.size + taken.growth(&rule);
-                let (error, why) = if let Some(why) = taken.conflict(&rule, cx) {
-                    (RegisterError::Conflict, why)
-                } else if !size.fits(Size::HOST) {
-                    (
-                        RegisterError::Full,
-                        format!("the limit is {}: remove instances, or shorten their tags", host_limit()),
-                    )
-                } else if !known.contains(&subject(&rule)) && !(elsewhere + size).fits(Lists::LIMIT) {
-                    next.awaits_room = true;
-                    (
-                        RegisterError::Full,
-                        format!("the limit is {}: remove instances on any host", cluster_limit()),
-                    )
-                } else {
-                    return Ok(rule);
-                };
-                Err(Rejection { subject: subject(&rule), error, why })
-            });
-            match checked {
-                Ok(rule) => {
-                    taken.add(&rule, cx);
-                    next.admitted.push(rule);
+        for (position, &candidate) in known.iter().chain(&new).enumerate() {
+            let one = match candidate {
+                Ok(one) => one,
+                Err(rejection) => {
+                    next.rejected.push(rejection.clone());
+                    continue;
                 }
-                Err(rejection) => next.rejected.push(rejection),
-            }
+            };
+
+            let is_new = position >= known.len();
+            let size = taken.size + taken.growth(one);
+            let (error, why) = if let Some(why) = taken.conflict(one) {
+                (RegisterError::Conflict, why)
+            } else if !size.fits(Size::HOST) {
+                (
+                    RegisterError::Full,
+                    format!("the limit is {}: remove instances, or shorten their tags", host_limit()),
+                )
+            } else if is_new && !(elsewhere + size).fits(Lists::LIMIT) {
+                next.awaits_room = true;
+                (
+                    RegisterError::Full,
+                    format!("the limit is {}: remove instances on any host", cluster_limit()),
+                )
+            } else {
+                taken.add(one);
+                next.admitted.push(one.clone());
+                continue;
+            };
+            next.rejected.push(Rejection { subject: one.subject.clone(), error, why });
         }
-        next.admitted.sort_by(|one, other| one.endpoint.id.cmp(&other.endpoint.id));
+        next.admitted.sort_by(|one, other| one.id().cmp(other.id()));
         next
     }
 
-    /// The room that the registration with this ID needs, together with the configuration and all that is admitted now.
-    pub(super) fn demand(&self, candidates: &[Candidate], id: &str, cx: &Cx<'_>) -> Size {
-        let known: BTreeSet<String> = self.admitted.iter().map(subject).collect();
-        let wanted = candidates
-            .iter()
-            .flatten()
-            .filter(|rule| rule.endpoint.id == id || known.contains(&subject(rule)));
+    /// The admitted instances, sorted by ID.
+    pub(super) fn rules(&self) -> impl Iterator<Item = &ServiceRule> {
+        self.admitted.iter().map(|one| &*one.rule)
+    }
 
+    /// The same for the health feature.
+    pub(super) fn shared_rules(&self) -> Vec<Arc<ServiceRule>> {
+        self.admitted.iter().map(|one| one.rule.clone()).collect()
+    }
+
+    fn subjects(&self) -> BTreeSet<&str> {
+        self.admitted.iter().map(|one| &*one.subject).collect()
+    }
+
+    /// The room that the registration with this ID needs, together with the configuration and all that is admitted now.
+    pub(super) fn demand(&self, candidates: &[Measured], id: &str, cx: &Cx<'_>) -> Size {
+        let subjects = self.subjects();
+        let wanted =
+            candidates.iter().flatten().filter(|one| one.id() == id || subjects.contains(&*one.subject));
+
+        let configured = configured(cx);
         let mut taken = Taken::default();
-        cx.settings.dynamic.services.iter().chain(wanted).for_each(|rule| taken.add(rule, cx));
+        for one in configured.iter().chain(wanted.map(|one| &**one)) {
+            taken.add(one);
+        }
         taken.size
     }
 
@@ -167,16 +223,29 @@ impl Admission {
 
     /// Why a registration is refused: it is not admitted, or would displace an instance that was.
     pub(super) fn refusal(&self, rule: &ServiceRule, before: &Admission) -> Option<(RegisterError, String)> {
-        let harmed: BTreeSet<String> = before.admitted.iter().chain([rule]).map(subject).collect();
-        let rejection = self.rejected.iter().find(|rejection| harmed.contains(&rejection.subject))?;
+        let own = subject(rule);
+        let rejection = self.rejected.iter().find(|rejection| {
+            rejection.subject == own || before.admitted.iter().any(|one| one.subject == rejection.subject)
+        })?;
         Some((rejection.error, rejection.why.clone()))
     }
 
+    /// The subjects and places of the instances that the other admission lacks, or has as another rule.
+    fn places_beyond(&self, other: &Admission, cx: &Cx<'_>) -> BTreeSet<(&str, (ServiceName, String))> {
+        let mut others = other.admitted.iter().peekable();
+        let mut places = BTreeSet::new();
+        for one in &self.admitted {
+            while others.next_if(|other| other.id() < one.id()).is_some() {}
+            if others.peek().is_none_or(|other| !Arc::ptr_eq(&other.rule, &one.rule)) {
+                places.insert((&*one.subject, place(&one.rule.endpoint, cx)));
+            }
+        }
+        places
+    }
+
     pub(super) fn log_changes(&self, before: &Admission, cx: &mut Cx<'_>) {
-        let places = |admission: &Admission| -> BTreeSet<_> {
-            admission.admitted.iter().map(|rule| (subject(rule), place(&rule.endpoint, cx))).collect()
-        };
-        let (old, new) = (places(before), places(self));
+        let old = before.places_beyond(self, cx);
+        let new = self.places_beyond(before, cx);
         for (subject, (service, addr)) in old.difference(&new) {
             cx.log(Level::Info, "agent", &format!("{subject} no longer offers {service} at {addr}"));
         }
@@ -195,41 +264,42 @@ impl Admission {
     }
 }
 
-impl Taken {
-    /// Why the rule cannot be admitted beside these, with the remedy.
-    fn conflict(&self, rule: &ServiceRule, cx: &Cx<'_>) -> Option<String> {
-        let namesake =
-            self.instances.get(rule.instance_id()).filter(|one| one.shared.is_none() || rule.twin.is_none());
-        if let Some(owner) = self.ids.get(&rule.endpoint.id).or(namesake.map(|one| &one.subject)) {
+impl<'a> Taken<'a> {
+    /// Why the instance cannot be admitted beside these, with the remedy.
+    fn conflict(&self, one: &Footprint) -> Option<String> {
+        let rule = &one.rule;
+        let namesake = self
+            .instances
+            .get(rule.instance_id())
+            .filter(|other| other.shared.is_none() || rule.twin.is_none());
+        if let Some(owner) = self.ids.get(one.id()).or(namesake.map(|other| &other.subject)) {
             return Some(format!("the {owner} has the same ID: choose another one"));
         }
 
-        let place = place(&rule.endpoint, cx);
-        let other = self.places.get(&place).filter(|other| *other != rule.instance_id())?;
-        Some(format!("the {} offers {} at {} already", self.instances[other].subject, place.0, place.1))
+        let other = *self.places.get(&one.place).filter(|other| **other != rule.instance_id())?;
+        let (service, address) = &one.place;
+        Some(format!("the {} offers {service} at {address} already", self.instances[other].subject))
     }
 
-    fn growth(&self, rule: &ServiceRule) -> Size {
-        let Some(twin) = &rule.twin else { return own_size(rule) };
-        let needed = Size::of(&twin.shared_entry(rule.endpoint.clone()).listed());
-        let reserved = self.instances.get(&twin.instance).and_then(|one| one.shared).unwrap_or_default();
-        own_size(rule) + (needed - reserved)
+    fn growth(&self, one: &Footprint) -> Size {
+        let Some(needed) = one.shared_size else { return one.own_size };
+        let reserved = self.instances.get(one.rule.instance_id()).and_then(|other| other.shared);
+        one.own_size + (needed - reserved.unwrap_or_default())
     }
 
-    fn add(&mut self, rule: &ServiceRule, cx: &Cx<'_>) {
-        let growth = self.growth(rule);
+    fn add(&mut self, one: &'a Footprint) {
+        let growth = self.growth(one);
         self.size = self.size + growth;
-        self.ids.insert(rule.endpoint.id.clone(), subject(rule));
+        self.ids.insert(one.id(), &one.subject);
 
-        let id = rule.instance_id().to_owned();
+        let id = one.rule.instance_id();
         // Any number of workers can run on one host.
-        if rule.endpoint.service.port > 0 {
-            self.places.insert(place(&rule.endpoint, cx), id.clone());
+        if one.rule.endpoint.service.port > 0 {
+            self.places.insert(&one.place, id);
         }
-        let announced =
-            self.instances.entry(id).or_insert_with(|| Announced { subject: subject(rule), shared: None });
-        if rule.twin.is_some() {
-            announced.shared = Some(announced.shared.unwrap_or_default() + (growth - own_size(rule)));
+        let announced = self.instances.entry(id).or_insert(Announced { subject: &one.subject, shared: None });
+        if one.rule.twin.is_some() {
+            announced.shared = Some(announced.shared.unwrap_or_default() + (growth - one.own_size));
         }
     }
 }

@@ -18,8 +18,9 @@ pub(crate) use self::admission::Rejection;
 pub(crate) use self::twins::{Cause as ReplacementCause, Replacement};
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use self::admission::{Admission, Candidate};
+use self::admission::{Admission, Footprint, Measured};
 use self::check::{Origin, TimedCheck};
 use self::countdown::Countdown;
 use self::docker::Docker;
@@ -32,6 +33,7 @@ use crate::cx::request::{AsSent, InstanceChange, RegisterError, RequestId, Respo
 use crate::cx::state_file::{Outcome, StateFile, Version};
 use crate::limits::{TTL_STALL, TTL_TICK};
 use villein_config::entry::service::ServiceRule;
+use villein_core::limits::VERIFIED_MEMBERS;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{FileContents, FileId};
@@ -410,15 +412,15 @@ impl Instances {
             self.phase = Phase::Running;
             self.countdowns().for_each(|countdown| countdown.resume(cx.uptime()));
             self.expire(cx);
-            self.admission = Admission::first(self.candidates(cx), cx);
-            cx.emit(Effect::Discovered(self.admission.admitted.clone()));
+            self.admission = Admission::first(&self.candidates(cx), cx);
+            cx.emit(Effect::Discovered(self.admission.shared_rules()));
             self.is_unsaved = true;
             for (client, change) in std::mem::take(&mut self.early) {
                 self.on_request(client, change, cx);
             }
         }
         if std::mem::take(&mut self.is_dirty) || self.admission.awaits_room() {
-            self.adopt(self.admission.next(self.candidates(cx), cx), cx);
+            self.admit(cx);
         }
         for removal in self.docker.take_removed() {
             cx.emit(Effect::Removed(removal));
@@ -426,13 +428,27 @@ impl Instances {
         self.store(cx);
     }
 
-    fn candidates(&self, cx: &Cx<'_>) -> Vec<Candidate> {
+    fn candidates(&mut self, cx: &Cx<'_>) -> Vec<Measured> {
         // Of several twins, at most one has the ID of their instance.
         let renamed = self.registrations.iter().filter(|(id, one)| **id != one.twin.instance);
-        let shared: BTreeSet<&String> = renamed.map(|(_, one)| &one.twin.instance).collect();
-        let registered =
-            self.registrations.values().map(|one| Ok(one.rule(shared.contains(&one.twin.instance), cx)));
-        registered.chain(self.docker.instances(cx.settings.node.addr.ip())).collect()
+        let shared: BTreeSet<String> = renamed.map(|(_, one)| one.twin.instance.clone()).collect();
+
+        let is_verified = self.registrations.len() <= VERIFIED_MEMBERS;
+        let mut all = Vec::new();
+        for one in self.registrations.values_mut() {
+            let is_shared = shared.contains(&one.twin.instance);
+            let footprint = one.footprint(is_shared, cx);
+            debug_assert!(
+                !is_verified || *footprint.rule == one.rule(is_shared, cx),
+                "a cached rule is current"
+            );
+            all.push(Ok(footprint));
+        }
+
+        for container in self.docker.instances(cx.settings.node.addr.ip()) {
+            all.push(container.map(|rule| Arc::new(Footprint::new(rule, cx))));
+        }
+        all
     }
 
     /// What [`candidates`](Instances::candidates) has for one registration, or would have.
@@ -442,10 +458,15 @@ impl Instances {
         one.rule(is_renamed(one) || twins.any(is_renamed), cx)
     }
 
+    fn admit(&mut self, cx: &mut Cx<'_>) {
+        let candidates = self.candidates(cx);
+        self.adopt(self.admission.next(&candidates, cx), cx);
+    }
+
     fn adopt(&mut self, admission: Admission, cx: &mut Cx<'_>) {
         admission.log_changes(&self.admission, cx);
-        if admission.admitted != self.admission.admitted {
-            cx.emit(Effect::Discovered(admission.admitted.clone()));
+        if admission.rules().ne(self.admission.rules()) {
+            cx.emit(Effect::Discovered(admission.shared_rules()));
         }
         if !self.host_checks.is_empty() {
             self.announce_host_checks(cx);

@@ -1,11 +1,13 @@
 //! One registration: its request, the checks that the Consul API has given it, and its own TTL.
 
+use super::admission::Footprint;
 use super::check::{Origin, TimedCheck};
 use super::countdown::Countdown;
 use crate::cx::Cx;
 use crate::cx::request::AsSent;
 use std::net::IpAddr;
-use villein_config::entry::check::Method;
+use std::sync::Arc;
+use villein_config::entry::check::{CheckRule, Method};
 use villein_config::entry::registration;
 use villein_config::entry::service::{ServiceRule, Source};
 use villein_core::text::Text;
@@ -28,6 +30,16 @@ pub(super) struct Registration {
     pub(super) expires: Option<Countdown>,
     /// Whether it is from an earlier boot, and has neither been registered again nor had its port open since.
     pub(super) is_unconfirmed: bool,
+    cached: Option<CachedFootprint>,
+}
+
+/// A footprint, with what else it was made from and can change while its registration stays. Its rule has the twin.
+#[derive(Clone, Debug)]
+struct CachedFootprint {
+    footprint: Arc<Footprint>,
+    checks: Vec<CheckRule>,
+    awaits_port: bool,
+    host: IpAddr,
 }
 
 impl Registration {
@@ -48,6 +60,7 @@ impl Registration {
             base,
             checks: Vec::new(),
             is_unconfirmed: false,
+            cached: None,
             expires: ttl.map(|ttl| Countdown::new(ttl, cx.uptime())),
         })
     }
@@ -88,6 +101,33 @@ impl Registration {
             rule.endpoint.service.tags.insert(CHECK_ID_TAG.into(), only.identity.id.as_str().into());
         }
         rule
+    }
+
+    /// The footprint of that rule. It is made again only if the rule can have changed.
+    pub(super) fn footprint(&mut self, is_shared: bool, cx: &Cx<'_>) -> Arc<Footprint> {
+        let host = cx.settings.node.addr.ip();
+        if let Some(cached) = &self.cached
+            && cached.footprint.rule.twin.as_ref() == is_shared.then_some(&self.twin)
+            && cached.checks.iter().eq(self.checks.iter().map(|check| &check.rule))
+            && cached.awaits_port == self.awaits_port()
+            && cached.host == host
+        {
+            return cached.footprint.clone();
+        }
+
+        let footprint = Arc::new(Footprint::new(self.rule(is_shared, cx), cx));
+        self.cached = Some(CachedFootprint {
+            footprint: footprint.clone(),
+            checks: self.checks.iter().map(|check| check.rule.clone()).collect(),
+            awaits_port: self.awaits_port(),
+            host,
+        });
+        footprint
+    }
+
+    /// Gives way to a registration with the same rule, whose timers have just begun.
+    pub(super) fn renew(&mut self, new: Registration) {
+        *self = Registration { cached: self.cached.take(), ..new };
     }
 
     /// Whether it is out of service until its port is open. Without any check, it would get traffic as soon as its host has

@@ -87,7 +87,7 @@ impl Instances {
         };
 
         if check.on_heartbeat(heartbeat, output, cx.uptime()) {
-            self.adopt(self.admission.next(self.candidates(cx), cx), cx);
+            self.admit(cx);
         }
         Ok(())
     }
@@ -116,9 +116,9 @@ impl Instances {
         let mut causes = self.assign_instance(&mut new, cx);
         let (rule, id) = (self.rule_of(&new, cx), new.endpoint().id.clone());
         if let Some(known) = self.registrations.get_mut(&id).filter(|known| known.is_like(&new))
-            && self.admission.admitted.contains(&rule)
+            && self.admission.rules().any(|admitted| *admitted == rule)
         {
-            *known = new;
+            known.renew(new);
             return Ok(());
         }
 
@@ -153,7 +153,8 @@ impl Instances {
                 replaced.push((old.endpoint().id.clone(), old));
             }
         }
-        let admission = self.admission.next(self.candidates(cx), cx);
+        let candidates = self.candidates(cx);
+        let admission = self.admission.next(&candidates, cx);
         if let Some(refusal) = admission.refusal(&rule, &self.admission) {
             self.registrations.remove(&id);
             self.rename_instances(&heir.into_iter().map(|heir| (heir, id.clone())).collect());
@@ -193,7 +194,7 @@ impl Instances {
             self.announce_host_checks(cx);
             return Ok(());
         }
-        let mut all = cx.settings.dynamic.services.iter().chain(&self.admission.admitted);
+        let mut all = cx.settings.dynamic.services.iter().chain(self.admission.rules());
         match all.find(|rule| {
             rule.checks.iter().any(|one| one.method.runs() && one.identity.id_for(&rule.endpoint.id) == id)
         }) {
@@ -267,7 +268,7 @@ impl Instances {
     /// Removes registrations of one instance, and ends their drains.
     fn remove(&mut self, ids: &[String], cx: &mut Cx<'_>) {
         let removed = self.registrations.extract_if(.., |id, _| ids.contains(id)).collect::<Vec<_>>();
-        self.adopt(self.admission.next(self.candidates(cx), cx), cx);
+        self.admit(cx);
 
         for (id, _) in removed {
             cx.emit(Effect::Removed(Removal::Registration(id)));
@@ -279,7 +280,7 @@ impl Instances {
     }
 
     fn no_registration(&self, id: &Text, cx: &Cx<'_>) -> Refusal {
-        let mut others = cx.settings.dynamic.services.iter().chain(&self.admission.admitted);
+        let mut others = cx.settings.dynamic.services.iter().chain(self.admission.rules());
         match others.find(|rule| *id == *rule.endpoint.id).map(|rule| &rule.source) {
             Some(Source::File) => (
                 RegisterError::Conflict,

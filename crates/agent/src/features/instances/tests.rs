@@ -86,7 +86,7 @@ impl Host {
         }
         for effect in &self.test.effects {
             if let Effect::Discovered(rules) = effect {
-                self.discovered = Some(rules.clone());
+                self.discovered = Some(rules.iter().map(|rule| (**rule).clone()).collect());
             }
         }
         for (id, result) in results {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Instances;
-use super::admission::{has_room, own_size, place};
+use super::admission::{has_room, place};
 use super::registration::Registration;
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
@@ -150,14 +150,15 @@ impl Instances {
             return Vec::new();
         }
 
-        let mut size = self.admission.demand(&self.candidates(cx), id, cx);
+        let candidates = self.candidates(cx);
+        let mut size = self.admission.demand(&candidates, id, cx);
         let mut removed = Vec::new();
         if has_room(size, cx) {
             return removed;
         }
         for (twin, cause) in self.dispensable_twins(id) {
-            let old = self.registrations.remove(&twin).expect("it has just been listed");
-            size = size - own_size(&old.rule(true, cx));
+            let mut old = self.registrations.remove(&twin).expect("it has just been listed");
+            size = size - old.footprint(true, cx).own_size;
             removed.push((old, cause));
             if has_room(size, cx) {
                 return removed;

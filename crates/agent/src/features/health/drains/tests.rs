@@ -4,6 +4,7 @@ use super::*;
 use crate::cx::testing::{CLIENT, TestCx};
 use crate::features::health::{Health, Input};
 use crate::io::Action;
+use std::sync::Arc;
 use villein_config::Settings;
 use villein_config::entry::registration;
 use villein_config::entry::service::ReportedState;
@@ -96,7 +97,8 @@ impl Host {
 
     /// Discovers these instances, and returns the IDs of all that are drained.
     fn with(&mut self, rules: &[ServiceRule]) -> String {
-        self.give(Input::Discovered(rules));
+        let rules: Vec<_> = rules.iter().cloned().map(Arc::new).collect();
+        self.give(Input::Discovered(&rules));
         let drained = self.health.services.announced().filter(|one| one.service.state == State::Drained);
         drained.map(|one| one.id).collect::<Vec<_>>().join(" ")
     }
