@@ -1,7 +1,8 @@
 //! The layout of a state file that has entries for every host, so that a change of one host is only appended (catalog.md 7).
 //!
 //! After its first line, the file has a postcard list of entries. That is the whole format up to release 0.6, which ignores
-//! what follows. Each *amendment* after the list replaces all entries of some hosts.
+//! what follows. Each *amendment* after the list replaces all entries of some hosts. The files of this host's instances have
+//! the same amendments after their JSON, with the IDs of registrations in place of hosts.
 //!
 //! Invariant: an amendment counts completely or not at all, and none counts after a damaged one.
 
@@ -29,14 +30,13 @@ pub(crate) fn amendment<T: Serialize>(hosts: &BTreeSet<Text>, entries: &[T]) -> 
 
 /// The entries of a file; none if its list is damaged. Those of one host keep their order.
 pub(crate) fn decode<T: DeserializeOwned>(magic: &[u8], file: &[u8], host_of: fn(&T) -> &Text) -> Vec<T> {
-    let Some(Ok((mut entries, mut rest))) = file.strip_prefix(magic).map(postcard::take_from_bytes::<Vec<T>>)
+    let Some(Ok((mut entries, rest))) = file.strip_prefix(magic).map(postcard::take_from_bytes::<Vec<T>>)
     else {
         return Vec::new();
     };
 
     let mut amended: BTreeMap<Text, Vec<T>> = BTreeMap::new();
-    while let Some(Ok((hosts, newer))) = take_body(&mut rest).map(postcard::from_bytes::<(Vec<Text>, Vec<T>)>)
-    {
+    for (hosts, newer) in amendments::<T>(rest) {
         amended.extend(hosts.into_iter().map(|host| (host, Vec::new())));
         for entry in newer {
             amended.entry(host_of(&entry).clone()).or_default().push(entry);
@@ -46,6 +46,11 @@ pub(crate) fn decode<T: DeserializeOwned>(magic: &[u8], file: &[u8], host_of: fn
     entries.retain(|entry| !amended.contains_key(host_of(entry)));
     entries.extend(amended.into_values().flatten());
     entries
+}
+
+/// The hosts and the entries of each amendment, up to the first damaged one.
+pub(crate) fn amendments<T: DeserializeOwned>(mut bytes: &[u8]) -> impl Iterator<Item = (Vec<Text>, Vec<T>)> {
+    std::iter::from_fn(move || postcard::from_bytes(take_body(&mut bytes)?).ok()).fuse()
 }
 
 /// Splits the next amendment off, if it is intact.

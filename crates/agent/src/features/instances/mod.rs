@@ -12,6 +12,7 @@ mod release_0_4;
 mod requests;
 mod retired;
 mod saved;
+mod storage;
 mod twins;
 
 pub(crate) use self::admission::Rejection;
@@ -27,10 +28,11 @@ use self::docker::Docker;
 use self::registration::Registration;
 use self::retired::Retired;
 use self::saved::{Deadlines, Saved};
+use self::storage::{Waiting, Written};
 use crate::cx::Cx;
 use crate::cx::effect::Effect;
 use crate::cx::request::{AsSent, InstanceChange, RegisterError, RequestId, Response};
-use crate::cx::state_file::{Outcome, StateFile, Version};
+use crate::cx::state_file::StateFile;
 use crate::limits::{TTL_STALL, TTL_TICK};
 use villein_config::entry::service::ServiceRule;
 use villein_core::limits::VERIFIED_MEMBERS;
@@ -40,7 +42,6 @@ use villein_model::io::{FileContents, FileId};
 use villein_model::service::check_state::{CheckState, Status};
 use villein_model::service::endpoint::is_id;
 use villein_model::service::retirement::Retirement;
-use villein_model::service::twin::Twin;
 
 /// Time for which an agent that starts waits for Docker before it announces its other instances.
 const DOCKER_START: Duration = Duration::from_secs(5);
@@ -88,10 +89,8 @@ pub(crate) struct Instances {
     is_exiting: bool,
     /// What the previous agent has left in the run directory, until the state file has been read.
     inherited_deadlines: Deadlines,
-    /// The deadlines of all that the state file may name. It lags behind while it cannot be written.
-    stored_deadlines: Deadlines,
-    /// Clients that wait for a version of the state file, each with its response if that version is stored.
-    waiting: Vec<(Version, RequestId, Response)>,
+    written: Written,
+    waiting: Vec<Waiting>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -188,7 +187,8 @@ impl Instances {
             Input::ContainerStops => self.docker.ping_before_exit(cx),
             Input::Close => {
                 self.is_exiting = true;
-                if self.is_renewed || StateFile::Deadlines.exists(cx) {
+                let is_outdated = self.is_renewed || self.awaits_write();
+                if is_outdated || self.written.has_amendments || StateFile::Deadlines.exists(cx) {
                     self.write(cx);
                 }
             }
@@ -197,8 +197,7 @@ impl Instances {
                 let is_known = self.is_read();
                 self.phase = Phase::Ended;
                 if is_known && StateFile::Instances.exists(cx) {
-                    let rest =
-                        self.saved(cx).after_reboot(cx.settings.dynamic.keeps_registrations).encode("");
+                    let rest = self.saved().after_reboot(cx.settings.dynamic.keeps_registrations).encode("");
                     StateFile::Instances.write(rest, cx);
                 }
             }
@@ -280,6 +279,7 @@ impl Instances {
         let saved = file.and_then(|file| {
             Saved::decode(file, &cx.settings.process_env.boot, cx.settings.dynamic.keeps_registrations)
         });
+        self.written.has_amendments = file.is_some_and(saved::has_amendments);
         self.phase = Phase::Discovering { until: cx.clock.now + DOCKER_START, has_saved: saved.is_some() };
         let Saved {
             registrations,
@@ -316,18 +316,12 @@ impl Instances {
             .collect();
 
         let inherited = std::mem::take(&mut self.inherited_deadlines);
-        let deadlines = if has_moved_deadlines { inherited } else { deadlines };
-        let grace = if has_left { Duration::ZERO } else { TTL_RESTART_GRACE };
-        let restore = |countdown: &mut Option<Countdown>, due: Option<&Duration>| {
-            if let Some(countdown) = countdown {
-                countdown.restore(due.copied().filter(|_| cx.uptime_origin().is_some()), grace);
-            }
+        let deadlines = match cx.uptime_origin() {
+            None => Deadlines::default(),
+            Some(_) if has_moved_deadlines => inherited,
+            Some(_) => deadlines,
         };
-        self.registrations
-            .iter_mut()
-            .for_each(|(id, one)| restore(&mut one.expires, deadlines.registrations.get(id)));
-        self.checks_mut().for_each(|check| restore(&mut check.due, deadlines.checks.get(&check.spec.id)));
-        self.stored_deadlines = deadlines;
+        self.restore_countdowns(deadlines, has_left);
         self.announce_host_checks(cx);
         if !dropped.is_empty() {
             let text = format!("the reboot has dropped these registrations: {}", dropped.join(", "));
@@ -338,6 +332,20 @@ impl Instances {
         self.docker.restore(containers, &images, resolved, cx.clock.now);
         self.retired.restore(retired, cx);
         self.advance(cx);
+    }
+
+    fn restore_countdowns(&mut self, deadlines: Deadlines, has_left: bool) {
+        let grace = if has_left { Duration::ZERO } else { TTL_RESTART_GRACE };
+        let restore = |countdown: &mut Option<Countdown>, due: Option<&Duration>| {
+            if let Some(countdown) = countdown {
+                countdown.restore(due.copied(), grace);
+            }
+        };
+        self.registrations
+            .iter_mut()
+            .for_each(|(id, one)| restore(&mut one.expires, deadlines.registrations.get(id)));
+        self.checks_mut().for_each(|check| restore(&mut check.due, deadlines.checks.get(&check.spec.id)));
+        self.written.deadlines = deadlines;
     }
 
     fn on_tick(&mut self, cx: &mut Cx<'_>) {
@@ -500,159 +508,10 @@ impl Instances {
         }
     }
 
-    fn respond_when_stored(&mut self, client: RequestId, response: Response, cx: &mut Cx<'_>) {
-        let version = if self.is_unconfirmed { StateFile::Instances.sync(cx) } else { None };
-        self.is_unconfirmed = version.is_some();
-        match version {
-            Some(version) => self.waiting.push((version, client, response)),
-            None => cx.respond(client, response),
-        }
-    }
-
     fn announce_host_checks(&mut self, cx: &mut Cx<'_>) {
         cx.emit(Effect::HostChecks(self.host_checks.iter().map(|check| check.rule.clone()).collect()));
         self.is_unsaved = true;
     }
-
-    /// Writes the file if it lacks a change.
-    fn store(&mut self, cx: &mut Cx<'_>) {
-        self.is_unconfirmed |= self.is_unsaved;
-        if self.is_unsaved || self.is_renewed && self.next_write <= cx.clock.now {
-            self.write(cx);
-        }
-    }
-
-    fn write(&mut self, cx: &mut Cx<'_>) {
-        if !self.is_read() {
-            return;
-        }
-        self.is_unsaved = false;
-        self.is_renewed = false;
-        self.next_write = cx.clock.now + TTL_STORE_PAUSE;
-
-        let mut saved = self.saved(cx);
-        self.move_to_run_dir(&mut saved, cx);
-        if self.registrations.is_empty()
-            && self.host_checks.is_empty()
-            && self.retired.all.is_empty()
-            && cx.settings.dynamic.docker.is_none()
-        {
-            return StateFile::Instances.remove(cx);
-        }
-        StateFile::Instances.write(saved.encode(&cx.settings.process_env.boot), cx);
-    }
-
-    /// Takes the deadlines out of the state file, so that a heartbeat does not change it. If the run directory is lost in a
-    /// crash, each TTL begins anew; outdated deadlines would end healthy instances.
-    fn move_to_run_dir(&self, saved: &mut Saved, cx: &mut Cx<'_>) {
-        // An instance that has ended keeps its deadline until the state file has lost it, or a restart would revive it.
-        let mut all = self.stored_deadlines.clone();
-        all.extend(saved.deadlines.clone());
-        if all.is_empty() {
-            return StateFile::Deadlines.remove(cx);
-        }
-        StateFile::Deadlines.write(serde_json::to_vec(&all).expect("keys are strings"), cx);
-
-        // At the exit, both files get them, because the run directory may be removed and the disk may be full.
-        let is_ending = self.is_exiting || self.stops_for_good;
-        let is_usable = StateFile::Deadlines.exists(cx) && !StateFile::Deadlines.has_failed(cx);
-        if !saved.deadlines.is_empty() && is_usable && !is_ending {
-            saved.deadlines = Deadlines::default();
-            saved.has_moved_deadlines = true;
-        }
-    }
-
-    fn deadlines(&self, cx: &Cx<'_>) -> Deadlines {
-        let due = |id: &String, countdown: Option<Countdown>| {
-            cx.uptime_origin().and(Some((id.clone(), countdown?.due)))
-        };
-        Deadlines {
-            registrations: self.registrations.iter().filter_map(|(id, one)| due(id, one.expires)).collect(),
-            checks: self.checks().filter_map(|check| due(&check.spec.id, check.due)).collect(),
-        }
-    }
-
-    fn saved(&self, cx: &Cx<'_>) -> Saved {
-        let specs =
-            |checks: &[TimedCheck]| checks.iter().map(|check| check.saved(self.stops_for_good)).collect();
-        let deadlines = self.deadlines(cx);
-        Saved {
-            registrations: self
-                .registrations
-                .values()
-                .map(|one| (one.request.clone(), specs(&one.checks)))
-                .collect(),
-            host_checks: specs(&self.host_checks),
-            dropped: Vec::new(),
-            sent: self
-                .registrations
-                .iter()
-                .filter_map(|(id, one)| Some((id.clone(), one.sent.clone()?)))
-                .collect(),
-            twins: self
-                .registrations
-                .iter()
-                .filter(|(id, one)| one.twin != Twin::first(id))
-                .map(|(id, one)| (id.clone(), one.twin.clone()))
-                .collect(),
-            unconfirmed: self
-                .registrations
-                .iter()
-                .filter(|(_, one)| one.awaits_port())
-                .map(|(id, _)| id.clone())
-                .collect(),
-            retired: self.retired.all.clone(),
-            resolved: self.docker.resolved.clone(),
-            containers: self.docker.saved(),
-            images: self.docker.saved_images(),
-            has_left: self.stops_for_good && !deadlines.is_empty(),
-            deadlines,
-            has_moved_deadlines: false,
-        }
-    }
-
-    fn on_file(&mut self, id: FileId, result: &Result<Option<FileContents>, &str>, cx: &mut Cx<'_>) {
-        match StateFile::Deadlines.on_file(id, result, cx) {
-            Some(Outcome::Read(Some(file))) => {
-                self.inherited_deadlines = serde_json::from_slice(file).unwrap_or_default();
-            }
-            // The next write puts them into the state file.
-            Some(Outcome::Written(_, Err(_))) => self.is_renewed = true,
-            _ => {}
-        }
-
-        match StateFile::Instances.on_file(id, result, cx) {
-            Some(Outcome::Read(file)) if matches!(self.phase, Phase::Reading(_)) => self.restore(file, cx),
-            Some(Outcome::Written(written, result)) => {
-                self.is_unconfirmed &= result.is_err() || StateFile::Instances.is_busy(cx);
-                if StateFile::Instances.is_at_rest(cx) {
-                    self.stored_deadlines = self.deadlines(cx);
-                } else if result.is_ok() {
-                    self.stored_deadlines.extend(self.deadlines(cx));
-                }
-                for (_, client, response) in self.waiting.extract_if(.., |(version, ..)| *version <= written)
-                {
-                    let response = match &result {
-                        Ok(()) => response,
-                        Err(why) => not_stored(&response, why),
-                    };
-                    cx.respond(client, response);
-                }
-            }
-            _ => {}
-        }
-    }
-}
-
-/// What a client gets in place of `response` if the state file cannot be written.
-fn not_stored(response: &Response, why: &str) -> Response {
-    let text = match response {
-        Response::Unregistered(_, unknown) => {
-            format!("{unknown}, but if it had one, a restart of the agent may bring it back: {why}")
-        }
-        _ => format!("the change is in force, but a restart of the agent would undo it: {why}"),
-    };
-    Response::Unregistered(RegisterError::NotStored, text)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::admission::Footprint;
 use super::check::{Origin, TimedCheck};
 use super::countdown::Countdown;
+use super::saved::Saved;
 use crate::cx::Cx;
 use crate::cx::request::AsSent;
 use std::net::IpAddr;
@@ -156,6 +157,23 @@ impl Registration {
             name.starts_with(PRIVATE_TAG.as_bytes()) && !name.starts_with(ESCAPED_TAG.as_bytes())
         };
         self.endpoint().service.tags.iter().filter(|(name, _)| !is_private(name)).collect()
+    }
+
+    /// Adds it to what the next agent gets.
+    pub(super) fn save(&self, has_left: bool, saved: &mut Saved) {
+        let id = &self.endpoint().id;
+        let checks = self.checks.iter().map(|check| check.saved(has_left)).collect();
+        saved.registrations.push((self.request.clone(), checks));
+
+        if let Some(sent) = &self.sent {
+            saved.sent.insert(id.clone(), sent.clone());
+        }
+        if self.twin != Twin::first(id) {
+            saved.twins.insert(id.clone(), self.twin.clone());
+        }
+        if self.awaits_port() {
+            saved.unconfirmed.insert(id.clone());
+        }
     }
 
     /// Whether both would be stored alike.

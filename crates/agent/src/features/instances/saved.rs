@@ -1,16 +1,21 @@
 //! `SNAPSHOT.instances`: the registrations and containers of this host, for the next agent.
 //!
-//! The file is a [`File`] as JSON. Unknown keys are ignored.
+//! The file is a [`File`] as JSON. Unknown keys are ignored. [Amendments](host_records) may follow, each with the IDs of the
+//! registrations that it replaces, and a [`File`] with their successors and with new deadlines. The file of [`Deadlines`] has
+//! the same layout.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::docker::{SavedContainer, SavedImages};
 use super::release_0_4::{self, Terms};
 use super::retired::Declarations;
+use crate::cx::host_records;
 use crate::cx::request::AsSent;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use villein_config::entry::registration_json::{from_json, to_json};
+use villein_core::text::Text;
 use villein_core::time::Duration;
 use villein_model::service::consul_check::ConsulCheck;
 use villein_model::service::endpoint::label;
@@ -57,6 +62,23 @@ pub(super) struct Deadlines {
 impl Deadlines {
     pub(super) fn is_empty(&self) -> bool {
         self.registrations.is_empty() && self.checks.is_empty()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.registrations.len() + self.checks.len()
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("keys are strings")
+    }
+
+    /// None if the file is damaged.
+    pub(super) fn decode(file: &[u8]) -> Deadlines {
+        let Some((mut all, rest)) = split::<Deadlines>(file) else { return Deadlines::default() };
+        for (_, newer) in amendments(rest) {
+            all.extend(newer);
+        }
+        all
     }
 
     /// Adds the deadlines of `newer`, which replace those with the same IDs.
@@ -158,12 +180,39 @@ impl Saved {
 
     /// Whether the file proves that the host has booted since it was written.
     pub(super) fn is_of_another_boot(bytes: &[u8], boot: &str) -> bool {
-        serde_json::from_slice::<File>(bytes).is_ok_and(|file| file.boot != boot)
+        split::<File>(bytes).is_some_and(|(file, _)| file.boot != boot)
     }
 
     /// `None` if the file is damaged.
     pub(super) fn decode(bytes: &[u8], boot: &str, keeps_registrations: bool) -> Option<Saved> {
-        let file = serde_json::from_slice::<File>(bytes).ok().filter(|file| file.format == FORMAT)?;
+        let (file, rest) = split::<File>(bytes).filter(|(file, _)| file.format == FORMAT)?;
+        let is_same_boot = file.boot == boot;
+
+        let mut saved = Saved::of_file(file);
+        for (ids, newer) in amendments(rest) {
+            saved.amend(&ids, Saved::of_file(newer));
+        }
+        Some(if is_same_boot { saved } else { saved.after_reboot(keeps_registrations) })
+    }
+
+    /// Replaces the registrations with these IDs by those of `newer`, and adds its deadlines.
+    fn amend(&mut self, ids: &[Text], newer: Saved) {
+        let ids: BTreeSet<String> = ids.iter().map(ToString::to_string).collect();
+        self.registrations.retain(|(request, _)| !ids.contains(&id(request)));
+        for id in &ids {
+            self.sent.remove(id);
+            self.twins.remove(id);
+            self.unconfirmed.remove(id);
+        }
+
+        self.registrations.extend(newer.registrations);
+        self.sent.extend(newer.sent);
+        self.twins.extend(newer.twins);
+        self.unconfirmed.extend(newer.unconfirmed);
+        self.deadlines.extend(newer.deadlines);
+    }
+
+    fn of_file(file: File) -> Saved {
         let plain = file.registrations.iter().filter_map(|value| from_json(value).ok()).map(|request| {
             let terms = file.terms.get(&request.id.to_string()).cloned().unwrap_or_default();
             release_0_4::upgrade(request, terms)
@@ -171,7 +220,7 @@ impl Saved {
         let checked =
             file.checked.into_iter().filter_map(|(value, checks)| Some((from_json(&value).ok()?, checks)));
         let by_id: BTreeMap<_, _> = plain.chain(checked).map(|one| (id(&one.0), one)).collect();
-        let saved = Saved {
+        Saved {
             registrations: by_id.into_values().collect(),
             host_checks: file.host_checks,
             dropped: file.dropped,
@@ -185,9 +234,31 @@ impl Saved {
             deadlines: file.deadlines,
             has_moved_deadlines: file.has_moved_deadlines,
             has_left: file.has_left,
-        };
-        Some(if file.boot == boot { saved } else { saved.after_reboot(keeps_registrations) })
+        }
     }
+}
+
+/// The bytes that add an encoded [`Saved`] or [`Deadlines`] to its file, in place of the registrations with these IDs.
+pub(super) fn amendment(ids: &BTreeSet<Text>, document: Vec<u8>) -> Vec<u8> {
+    host_records::amendment(ids, &[Text::from(document)])
+}
+
+/// Whether anything follows the JSON at the beginning of a file.
+pub(super) fn has_amendments(file: &[u8]) -> bool {
+    split::<IgnoredAny>(file).is_some_and(|(_, rest)| !rest.is_empty())
+}
+
+/// The JSON at the beginning of a file, and the bytes after it; `None` if the JSON is damaged.
+fn split<T: DeserializeOwned>(file: &[u8]) -> Option<(T, &[u8])> {
+    let mut documents = serde_json::Deserializer::from_slice(file).into_iter::<T>();
+    let first = documents.next()?.ok()?;
+    Some((first, &file[documents.byte_offset()..]))
+}
+
+/// The IDs and the document of each amendment, up to the first damaged one.
+fn amendments<T: DeserializeOwned>(bytes: &[u8]) -> impl Iterator<Item = (Vec<Text>, T)> {
+    host_records::amendments::<Text>(bytes)
+        .map_while(|(ids, documents)| Some((ids, serde_json::from_slice(documents.first()?).ok()?)))
 }
 
 fn id(request: &Register) -> String {

@@ -13,6 +13,7 @@ use villein_core::time::Duration;
 use villein_model::io::FileOp;
 use villein_model::service::check_state::{CheckState, Status};
 use villein_model::service::consul_check::{ConsulCheck, Heartbeat, Kind};
+use villein_model::service::twin::Twin;
 use villein_rpc::instances::Register;
 
 /// The feature with a disk.
@@ -65,21 +66,17 @@ impl Host {
         StateFiles::on_tick(&mut self.test.cx());
         let mut results = Vec::new();
         for action in self.test.out.actions().skip(done) {
-            let Action::File { id, op, path } = action else { continue };
-            let result = match op {
-                FileOp::Read if path.starts_with("/run") => Ok(self.run_file.clone().map(FileContents)),
-                op if path.starts_with("/run") => {
-                    self.run_file =
-                        if let FileOp::Keep(contents) = op { Some(contents.0.to_vec()) } else { None };
-                    Ok(None)
-                }
-                FileOp::Read => Ok(self.file.clone().map(FileContents)),
-                _ if self.is_disk_full => Err("no space left on device"),
-                op => {
-                    self.file =
-                        if let FileOp::Keep(contents) = op { Some(contents.0.to_vec()) } else { None };
-                    self.writes += 1;
-                    Ok(None)
+            let (Action::File { id, path, .. } | Action::AppendFile { id, path, .. }) = action else {
+                continue;
+            };
+            let is_on_disk = !path.starts_with("/run");
+            let file = if is_on_disk { &mut self.file } else { &mut self.run_file };
+            let result = match action {
+                Action::File { op: FileOp::Read, .. } => Ok(file.clone().map(FileContents)),
+                _ if is_on_disk && self.is_disk_full => Err("no space left on device"),
+                change => {
+                    self.writes += usize::from(is_on_disk);
+                    apply(&change, file).map(|()| None)
                 }
             };
             results.push((id, result));
@@ -173,6 +170,19 @@ impl Host {
     fn ids(&self) -> String {
         self.discovered.iter().flatten().map(|rule| &*rule.endpoint.id).collect::<Vec<_>>().join(" ")
     }
+}
+
+/// Changes a file as the driver does.
+fn apply(change: &Action<'_>, file: &mut Option<Vec<u8>>) -> Result<(), &'static str> {
+    match change {
+        Action::AppendFile { tail, .. } => {
+            let file = file.as_mut().filter(|file| file.len() as u64 == tail.offset);
+            file.ok_or("another program has changed it")?.extend(&tail.bytes.0);
+        }
+        Action::File { op: FileOp::Keep(contents), .. } => *file = Some(contents.0.to_vec()),
+        _ => *file = None,
+    }
+    Ok(())
 }
 
 #[test]
@@ -480,8 +490,6 @@ fn deadlines_of_0_7_decode_and_are_stored_unchanged() {
 /// Never change this text: the state files of release 0.8.0 have it.
 #[test]
 fn twins_and_loopback_checks_of_0_8_decode_and_are_stored_unchanged() {
-    use villein_model::service::twin::Twin;
-
     let check = ConsulCheck::new("disk".to_owned(), Kind::Ttl(Duration::new(1, 2)));
     let saved = || Saved {
         host_checks: vec![ConsulCheck { is_by_loopback: true, ..check.clone() }],

@@ -5,6 +5,7 @@ mod host_checks;
 mod loopback;
 mod model;
 mod registration;
+mod storage;
 mod twins;
 
 use crate::lab::cluster::Cluster;

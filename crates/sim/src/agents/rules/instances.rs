@@ -38,7 +38,7 @@ impl Oracle {
         }
         let path = format!("{SNAPSHOT}.instances");
         for host in &world.hosts {
-            let stored = host.files.get(&path).and_then(|file| str::from_utf8(file).ok()).unwrap_or_default();
+            let stored = host.file(&path);
             self.drained_instances(world, host)?;
             // A shutdown has begun, and the agent has forgotten its containers.
             if stored.contains(r#""boot":"""#) {
@@ -46,7 +46,7 @@ impl Oracle {
             }
             if world.working(host.id).is_some() {
                 let own = seen_by(host, host.id);
-                self.containers(host, &own, stored, world.now)?;
+                self.containers(host, &own, &stored, world.now)?;
                 self.own_drains(world, host, &own)?;
             }
         }
