@@ -4,7 +4,7 @@
 
 use crate::lines::{Arrival, Content, Lines};
 use crate::network::Network;
-use crate::process::{Memory, Usage};
+use crate::process::{Memory, Usage, descendants, wait_for_exit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::env;
@@ -136,6 +136,27 @@ impl Agent {
     /// Resumes a suspended process.
     pub(crate) fn thaw(&self) -> Result<(), String> {
         self.signal(Signal::SIGCONT)
+    }
+
+    /// Sends SIGTERM, and waits until the agent has exited with status 0.
+    pub(crate) fn stop(&mut self, timeout: Duration) -> Result<(), String> {
+        self.signal(Signal::SIGTERM)?;
+        match wait_for_exit(&mut self.child, timeout).map_err(|error| error.to_string())? {
+            Some(status) if status.success() => Ok(()),
+            Some(status) => Err(format!("the agent has ended with {status}")),
+            None => Err(format!("the agent still runs after {timeout:?}")),
+        }
+    }
+
+    /// Suspends the agent and kills all that it has started, because a guard would outlive it.
+    pub(crate) fn kill_descendants(&mut self) {
+        // After its exit, its ID may be that of another process.
+        if matches!(self.child.try_wait(), Ok(None)) {
+            let _ = self.freeze();
+            for process in descendants(self.process()) {
+                let _ = kill(Pid::from_raw(process.cast_signed()), Signal::SIGKILL);
+            }
+        }
     }
 
     fn signal(&self, signal: Signal) -> Result<(), String> {

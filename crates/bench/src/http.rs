@@ -15,6 +15,8 @@ const RECORDS_BUFFER: usize = 64 << 10;
 pub(crate) struct Client {
     stream: BufReader<Transport>,
     token: &'static str,
+    /// What precedes the token in its line of a request.
+    token_header: &'static str,
 }
 
 /// A response with status 200. Any other status is an error, whose kind is `ResourceBusy` for 503.
@@ -31,7 +33,13 @@ impl Client {
         let stream = TcpStream::connect(addr)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(PATIENCE))?;
-        Ok(Client { stream: BufReader::new(Transport { socket: stream, tls: None }), token })
+        let stream = BufReader::new(Transport { socket: stream, tls: None });
+        Ok(Client { stream, token, token_header: "X-Consul-Token:" })
+    }
+
+    /// Sends the token as Villein's own API wants it.
+    pub(crate) fn with_bearer_token(self) -> Client {
+        Client { token_header: "Authorization: Bearer", ..self }
     }
 
     /// Completes a TLS handshake on a new connection.
@@ -59,7 +67,8 @@ impl Client {
 
     pub(crate) fn send(&mut self, method: &str, path: &str, body: &str) -> io::Result<()> {
         let request = format!(
-            "{method} {path} HTTP/1.1\r\nHost: localhost\r\nX-Consul-Token: {}\r\nContent-Length: {}\r\n\r\n{body}",
+            "{method} {path} HTTP/1.1\r\nHost: localhost\r\n{} {}\r\nContent-Length: {}\r\n\r\n{body}",
+            self.token_header,
             self.token,
             body.len()
         );
@@ -156,7 +165,8 @@ pub(crate) fn read_line(from: &mut impl BufRead) -> io::Result<String> {
 
 fn append(from: &mut impl Read, length: usize, body: &mut Vec<u8>) -> io::Result<()> {
     let start = body.len();
-    body.resize(start + length, 0);
+    // In a debug build, `resize` would take longer than the server needs for a long list.
+    body.append(&mut vec![0; length]);
     from.read_exact(&mut body[start..])
 }
 

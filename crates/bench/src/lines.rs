@@ -9,7 +9,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::slice;
 use std::thread;
 use std::time::{Duration, Instant};
-use villein_rpc::request::{Handshake, VERSION};
+use villein_rpc::request::{Auth, Handshake, VERSION};
 use villein_rpc::response::{FromReply, Stats};
 use villein_rpc::{Record, Request, Response, Session, Text};
 
@@ -90,6 +90,11 @@ impl Lines {
         Ok(number)
     }
 
+    /// Presents the agent's `rpc_auth` on a connection.
+    pub(crate) fn authenticate(&mut self, line: usize, token: &str) -> Result<(), String> {
+        self.call(line, &Request::Auth(Auth { auth_key: token.into() })).map(drop)
+    }
+
     /// Number of connections that were opened.
     pub(crate) fn len(&self) -> usize {
         self.all.len()
@@ -123,13 +128,23 @@ impl Lines {
 
     /// Number of members that an agent counts as alive.
     pub(crate) fn alive(&mut self, line: usize) -> Result<usize, String> {
+        let [members, failed, left] = self.statistics(line, "serf", ["members", "failed", "left"])?;
+        Ok(members.saturating_sub(failed + left))
+    }
+
+    /// These numbers from a section of an agent's statistics. A missing one is 0.
+    pub(crate) fn statistics<const N: usize>(
+        &mut self,
+        line: usize,
+        section: &str,
+        names: [&str; N],
+    ) -> Result<[usize; N], String> {
         let body = self.call(line, &Request::Stats)?;
         let stats = Stats::from_reply(&body).map_err(|error| error.to_string())?;
-        let count = |name: &str| {
-            let text = stats.get(&b"serf"[..]).and_then(|section| section.get(name.as_bytes()));
+        Ok(names.map(|name| {
+            let text = stats.get(section.as_bytes()).and_then(|section| section.get(name.as_bytes()));
             text.and_then(|text| text.to_string().parse().ok()).unwrap_or(0_usize)
-        };
-        Ok(count("members").saturating_sub(count("failed") + count("left")))
+        }))
     }
 
     fn answer(&mut self, line: usize, seq: u64) -> Result<Vec<u8>, String> {

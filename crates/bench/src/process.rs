@@ -3,8 +3,12 @@
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::time::{clock_getcpuclockid, clock_gettime};
 use nix::unistd::Pid;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{PidfdFlags, pidfd_open};
 use std::iter::Sum;
 use std::ops::{Add, Sub};
+use std::process::{Child, ExitStatus};
+use std::time::Duration;
 use std::{fs, io};
 
 /// Usage of a process since its start, without its children.
@@ -113,6 +117,14 @@ pub(crate) fn descendants(process: u32) -> Vec<u32> {
         }
     }
     found.split_off(1)
+}
+
+/// Returns as soon as a child exits, or with `None` after `timeout`.
+pub(crate) fn wait_for_exit(child: &mut Child, timeout: Duration) -> io::Result<Option<ExitStatus>> {
+    let handle = pidfd_open(rustix::process::Pid::from_child(child), PidfdFlags::empty())?;
+    let timeout = Timespec::try_from(timeout).map_err(io::Error::other)?;
+    poll(&mut [PollFd::new(&handle, PollFlags::IN)], Some(&timeout))?;
+    child.try_wait()
 }
 
 /// Whether a thread of the process is running, or waits only for a CPU or a disk.

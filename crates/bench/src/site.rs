@@ -3,15 +3,13 @@
 //! A scenario changes members, measures, and then has the agent's view compared with their true state. That comparison
 //! costs the agent work, so it never runs during a measurement.
 
-use crate::cluster::{Agent, host, rpc_addr};
+use crate::cluster::{Agent, Program, host, rpc_addr};
 use crate::emulator::{APPLICATIONS, Change, DATABASES, Emulator, KEY, Member, PORT};
 use crate::http::Client;
 use crate::lines::Lines;
 use crate::network::{Network, dropped_datagrams};
-use crate::process::{cpu_time, descendants, is_busy};
+use crate::process::{cpu_time, is_busy};
 use crate::scenarios::Run;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::error::Error;
@@ -33,7 +31,7 @@ pub(crate) const CONTAINERS: usize = 10;
 pub(crate) const PATIENCE: Duration = Duration::from_mins(3);
 
 /// Time after a change in which the agent starts the work that it defers. Files and digests wait for up to a second.
-const DEFERRAL: Duration = Duration::from_millis(1200);
+pub(crate) const DEFERRAL: Duration = Duration::from_millis(1200);
 
 const POLL: Duration = Duration::from_millis(200);
 
@@ -66,6 +64,32 @@ impl Directories {
         };
         [&logs, &directories.state, &directories.run].into_iter().try_for_each(fs::create_dir_all)?;
         Ok(directories)
+    }
+
+    /// The agent's configuration file.
+    pub(crate) fn config(&self) -> PathBuf {
+        self.run.join("agent.json")
+    }
+
+    /// Starts the agent with this number here, with the package's settings, encryption and `settings`.
+    pub(crate) fn start_agent(
+        &self,
+        program: &Program,
+        number: usize,
+        mut settings: Value,
+        wrap: impl FnOnce(Command) -> Command,
+    ) -> Outcome<Agent> {
+        settings["encrypt_key"] = json!(KEY);
+        settings["snapshot_path"] = json!(self.state.join("snapshot"));
+        settings["rejoin_after_leave"] = json!(true);
+        if !program.is_serf() {
+            settings["http_addr"] = json!([format!("{}:{HTTP_PORT}", host(number))]);
+            settings["run_dir"] = json!(self.run);
+        }
+        fs::write(self.config(), settings.to_string())?;
+
+        let command = wrap(program.agent(number, &[&format!("-config-file={}", self.config().display())]));
+        Ok(Agent::start_with_log(&command, &self.run.join("log"))?)
     }
 
     /// Writes so many templates, each for one service of the containers, and returns their entries of `files`.
@@ -116,27 +140,20 @@ impl Site {
     pub(crate) fn start(
         run: &Run<'_>,
         directories: Directories,
-        mut settings: Value,
+        settings: Value,
         wrap: impl FnOnce(Command) -> Command,
     ) -> Outcome<Site> {
         Network::new().is_own()?;
 
-        let is_serf = run.program.is_serf();
-        settings["encrypt_key"] = json!(KEY);
-        settings["snapshot_path"] = json!(directories.state.join("snapshot"));
-        settings["rejoin_after_leave"] = json!(true);
-        if !is_serf {
-            settings["http_addr"] = json!([format!("{}:{HTTP_PORT}", host(0))]);
-            settings["run_dir"] = json!(directories.run);
-        }
-        let config = directories.run.join("agent.json");
-        fs::write(&config, settings.to_string())?;
-
-        let command = wrap(run.program.agent(0, &[&format!("-config-file={}", config.display())]));
-        let agent = Agent::start_with_log(&command, &directories.run.join("log"))?;
+        let token = settings["rpc_auth"].as_str().map(str::to_owned);
+        let agent = directories.start_agent(run.program, 0, settings, wrap)?;
         let mut lines = Lines::new()?;
         lines.open(rpc_addr(0), Duration::from_millis(20))?;
+        if let Some(token) = token {
+            lines.authenticate(0, &token)?;
+        }
 
+        let is_serf = run.program.is_serf();
         let emulator = Emulator::start(if is_serf { Dialect::Serf } else { Dialect::Native })?;
         Ok(Site { agent, lines, emulator, directories, hosts: 0, containers: 0, is_serf, turns: 0 })
     }
@@ -154,8 +171,7 @@ impl Site {
             wait_until("the agent knows all containers", || {
                 self.emulator.lock().offer_lists();
                 thread::sleep(Duration::from_secs(1));
-                let info: Value = serde_json::from_str(&get("/v1/info")?)?;
-                let known: usize = info["catalog"]["instances"].as_str().unwrap_or("0").parse()?;
+                let [known] = self.lines.statistics(0, "catalog", ["instances"])?;
                 Ok(known >= hosts * containers)
             })?;
             self.emulator.lock().offers_lists = false;
@@ -315,11 +331,7 @@ impl Site {
 
 impl Drop for Site {
     fn drop(&mut self) {
-        // A guard would outlive its agent.
-        let _ = self.agent.freeze();
-        for process in descendants(self.process()) {
-            let _ = kill(Pid::from_raw(process.cast_signed()), Signal::SIGKILL);
-        }
+        self.agent.kill_descendants();
     }
 }
 

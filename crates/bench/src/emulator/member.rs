@@ -23,6 +23,9 @@ const FIRST_VERSION: u64 = 1_700_000_000_000;
 
 const SERF_PROTOCOL: u8 = 5;
 
+/// The port of each configured service.
+const SERVICE_PORT: u16 = 8080;
+
 /// A host with some containers and one configured service.
 #[derive(Clone)]
 pub(crate) struct Member {
@@ -34,6 +37,8 @@ pub(crate) struct Member {
     pub(super) incarnation: u32,
     pub(super) containers: Vec<Instance>,
     pub(super) stamp: Stamp,
+    /// The name of its configured service.
+    service: String,
     octets: [u8; 4],
     /// The encoded tags.
     meta: Vec<u8>,
@@ -41,7 +46,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(number: usize, containers: usize, dialect: Dialect) -> Member {
+    pub(crate) fn new(number: usize, containers: usize, dialect: Dialect) -> Member {
         let labels: Tags = [("version".into(), "1.4.2".into())].into();
         let container = |slot: usize| {
             let service = if slot == 0 && number < DATABASES {
@@ -70,17 +75,25 @@ impl Member {
             incarnation: 1,
             stamp: Stamp::new(FIRST_VERSION, &containers),
             containers,
+            service,
             octets: [127, 78, (number / 250) as u8, (number % 250 + 1) as u8],
             meta: Vec::new(),
             // These are the versions of Serf, and of Villein 0.6.
             versions: [1, if dialect == Dialect::Serf { 5 } else { 10 }, 2, 2, 5, SERF_PROTOCOL],
         };
-        member.set_tag("villein_services", format!("+{service}:8080"));
+        member.set_tag("villein_services", format!("+{}:{SERVICE_PORT}", member.service));
         member
     }
 
     pub(crate) fn ip(&self) -> IpAddr {
         self.octets.into()
+    }
+
+    /// The service and the port of each of its instances.
+    pub(crate) fn instances(&self) -> Vec<(String, u16)> {
+        let of_container =
+            |one: &Instance| (String::from_utf8_lossy(one.definition.service()).into_owned(), one.port);
+        self.containers.iter().map(of_container).chain([(self.service.clone(), SERVICE_PORT)]).collect()
     }
 
     /// Number of its instances that are in service, including the configured one.

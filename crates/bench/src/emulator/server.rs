@@ -31,6 +31,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_CONNECTION: u64 = 1 << 32;
 
 // The first bytes of messages in calls, which are the positions in the agent's `PeerMessage`.
+const AWAIT_DRAIN: u8 = 14;
+const DRAIN_PROGRESS: u8 = 15;
 const REPORT: u8 = 19;
 const REPORTED: u8 = 20;
 const CATALOG: u8 = 21;
@@ -363,6 +365,8 @@ impl Server {
 
     fn answer_call(&mut self, body: &[u8]) -> Option<Vec<u8>> {
         match *body.first()? {
+            // The members have no files, so nothing hinders a drain.
+            AWAIT_DRAIN => Some(encode(&(DRAIN_PROGRESS, None::<&str>))),
             REPORT => {
                 self.reports += 1;
                 let unix_seconds = UNIX_EPOCH.elapsed().ok()?.as_secs().cast_signed();
