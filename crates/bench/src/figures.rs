@@ -2,6 +2,8 @@
 //!
 //! The code that measures a figure also gives its name and its target.
 
+pub(crate) mod timings;
+
 use crate::cluster::Program;
 use serde_json::{Value, json};
 use std::ops::Range;

@@ -31,19 +31,26 @@ pub use network::Network;
 
 use clap::Parser;
 use cluster::Program;
-use figures::{Figures, Results};
+use figures::{Figures, Results, timings};
 use rustix::process::{getpriority_process, setpriority_process};
-use scenarios::{Run, Scenario};
-use serde_json::json;
+use scenarios::{Method, Run, Scenario, TimingTable};
+use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
+use std::time::{Duration, Instant};
 use std::{env, fs, io, thread};
 use villein_sim::report::Report;
 
 /// The nice level that a Villein agent gives itself. In a comparison, all programs and their clients get it.
 const AGENT_NICE: i32 = -15;
+
+/// Time in which one run of a scenario with tables must begin all its rows, so that it ends within six minutes.
+const TABLES_TIME: Duration = Duration::from_secs(340);
+
+/// Columns of the terminal.
+const WIDTH: usize = 110;
 
 /// Measures agents on this machine.
 #[derive(Debug, Parser)]
@@ -88,11 +95,11 @@ Usage: cargo xtask bench [SCENARIO ...] [OPTIONS]
   --villein PATH   Measure this binary instead of building one; can be repeated
   --consul PATH    The binary of Consul [default: consul in $PATH]
   --etcd PATH      The binary of etcd [default: etcd in $PATH]
-  --baseline PATH  An earlier release of Villein, for comparison in convergence, rpc and watches
+  --baseline PATH  An earlier release of Villein, for comparison in commands, convergence, rpc and watches
   --alone          Skip all comparisons with other programs
   --out DIR        Output directory for HTML reports, plots, JSON and profiles [default: target/bench]
   --part LIST      Run only these parts of scale: plain, bursts, balancer, requests, churn, templates, writes
-  --hosts N        Size of the larger emulated cluster in scale and instructions [default: 5000]
+  --hosts N        Size of the larger emulated cluster in commands, scale and instructions [default: 5000]
   --seconds N      Time for which scale counts writes [default: 180]
 
 Scenarios (default: all):
@@ -154,10 +161,11 @@ fn run(arguments: &Arguments) -> Result<(), String> {
                 None => skipped.push(figures::skipped(&format!("the comparison with {name}"), name)),
             }
         }
-        let mut results = Results::new(&programs, villeins.len(), scenario.references, skipped);
-        measure(scenario, arguments, &programs, &mut results, &mut failures);
-        show(scenario, arguments, &programs, &results)?;
-        failures.extend(results.over_budget().map(|text| format!("OVER BUDGET: {}: {text}", scenario.name)));
+        let comparison = Comparison { scenario, arguments, programs, tested: villeins.len(), skipped };
+        match scenario.method {
+            Method::Figures(run) => comparison.show_figures(run, &mut failures)?,
+            Method::Timings(tables) => comparison.show_timings(tables, &mut failures)?,
+        }
     }
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
@@ -173,57 +181,118 @@ fn turn() -> io::Result<File> {
     Ok(file)
 }
 
-/// Measures all programs in turns. A run that fails is reported and left out.
-fn measure(
-    scenario: &Scenario,
-    arguments: &Arguments,
-    programs: &[Program],
-    results: &mut Results,
-    failures: &mut Vec<String>,
-) {
-    let runs = if arguments.quick { 1 } else { arguments.runs };
-    for number in 1..=runs {
-        for (place, program) in programs.iter().enumerate() {
-            eprintln!("{}: {}, run {number} of {runs}", scenario.name, program.name);
-            let mut figures = Figures::default();
-            let run = Run { program, quick: arguments.quick, out: &arguments.out, scale: &arguments.scale };
-            if let Err(error) = (scenario.run)(&run, &mut figures) {
-                eprintln!("{error}");
-                figures.note(format!("run {number} ended early: {error}"));
-                failures.push(format!("{}: {}: {error}", scenario.name, program.name));
-            }
-            if arguments.quick {
-                figures.forget_targets();
-            }
-            results.add(place, figures);
-        }
-    }
+/// A scenario with the programs that take part in it.
+struct Comparison<'a> {
+    scenario: &'a Scenario,
+    arguments: &'a Arguments,
+    /// The binaries under test, and then the references.
+    programs: Vec<Program>,
+    /// Number of binaries under test.
+    tested: usize,
+    /// A note for each reference that is missing.
+    skipped: Vec<String>,
 }
 
-fn show(
-    scenario: &Scenario,
-    arguments: &Arguments,
-    programs: &[Program],
-    results: &Results,
-) -> Result<(), String> {
-    let mut about = scenario.about.to_owned();
-    about[..1].make_ascii_uppercase();
-    let mut report = Report::new(scenario.name, &about);
-    let machine = machine();
-    let versions: Vec<String> =
-        programs.iter().map(|program| format!("{}: {}", program.name, version(&program.path))).collect();
-    report.text(format!("{machine}. {}.", versions.join("; ")));
-    results.add_to(&mut report);
-    println!("{}", report.text_form(110));
-    results.draw(&mut report);
-    println!("{}\n", report.save(&arguments.out)?.display());
-    let words: Vec<String> = env::args().skip(1).collect();
-    let file = arguments.out.join(format!("{}.json", scenario.name));
-    let value = json!({
-        "scenario": scenario.name, "arguments": words, "machine": machine, "versions": versions,
-        "results": results.json(),
-    });
-    fs::write(&file, format!("{value:#}\n")).map_err(|error| format!("write {}: {error}", file.display()))
+impl Comparison<'_> {
+    fn show_figures(
+        &self,
+        measure: impl Fn(&Run<'_>, &mut Figures) -> Result<(), String>,
+        failures: &mut Vec<String>,
+    ) -> Result<(), String> {
+        let results = self.take_turns(measure, failures);
+        failures
+            .extend(results.over_budget().map(|text| format!("OVER BUDGET: {}: {text}", self.scenario.name)));
+
+        let mut report = self.begin_report();
+        results.add_to(&mut report);
+        println!("{}", report.text_form(WIDTH));
+        results.draw(&mut report);
+        self.save(&report, &results.json())
+    }
+
+    fn show_timings(&self, tables: &[TimingTable], failures: &mut Vec<String>) -> Result<(), String> {
+        let deadline = Instant::now() + TABLES_TIME * (self.runs() * self.tested) as u32;
+        let mut report = self.begin_report();
+        println!("{}", report.text_form(WIDTH));
+
+        let mut all = Vec::new();
+        for table in tables {
+            let results = self.take_turns(|run, figures| (table.run)(run, deadline, figures), failures);
+            let mut part = Report::new(self.scenario.name, table.title);
+            timings::add_table("Medians", &results, &mut part);
+            println!("{}", part.text_form(WIDTH));
+            timings::add_table(table.title, &results, &mut report);
+            all.push((table.title, results));
+        }
+
+        let worst = timings::worst_rows(&all);
+        report.table(worst.clone());
+        let by_title = all.iter().map(|(title, results)| ((*title).to_owned(), results.json()));
+        self.save(&report, &Value::Object(by_title.collect()))?;
+
+        let mut summary = Report::new(self.scenario.name, "Summary");
+        summary.table(worst);
+        println!("{}", summary.text_form(WIDTH));
+        Ok(())
+    }
+
+    fn runs(&self) -> usize {
+        if self.arguments.quick { 1 } else { self.arguments.runs }
+    }
+
+    /// Measures all programs in turns. A run that fails is reported and left out.
+    fn take_turns(
+        &self,
+        measure: impl Fn(&Run<'_>, &mut Figures) -> Result<(), String>,
+        failures: &mut Vec<String>,
+    ) -> Results {
+        let Comparison { scenario, arguments, programs, .. } = self;
+        let mut results = Results::new(programs, self.tested, scenario.references, self.skipped.clone());
+        let runs = self.runs();
+        for number in 1..=runs {
+            for (place, program) in programs.iter().enumerate() {
+                eprintln!("{}: {}, run {number} of {runs}", scenario.name, program.name);
+                let mut figures = Figures::default();
+                let run =
+                    Run { program, quick: arguments.quick, out: &arguments.out, scale: &arguments.scale };
+                if let Err(error) = measure(&run, &mut figures) {
+                    eprintln!("{error}");
+                    figures.note(format!("run {number} is incomplete: {error}"));
+                    failures.push(format!("{}: {}: {error}", scenario.name, program.name));
+                }
+                if arguments.quick {
+                    figures.forget_targets();
+                }
+                results.add(place, figures);
+            }
+        }
+        results
+    }
+
+    fn begin_report(&self) -> Report {
+        let mut about = self.scenario.about.to_owned();
+        about[..1].make_ascii_uppercase();
+        let mut report = Report::new(self.scenario.name, &about);
+        report.text(format!("{}. {}.", machine(), self.versions().join("; ")));
+        report
+    }
+
+    fn versions(&self) -> Vec<String> {
+        self.programs.iter().map(|program| format!("{}: {}", program.name, version(&program.path))).collect()
+    }
+
+    /// Writes the report's page, and the results as JSON.
+    fn save(&self, report: &Report, results: &Value) -> Result<(), String> {
+        let Comparison { scenario, arguments, .. } = self;
+        println!("{}\n", report.save(&arguments.out)?.display());
+        let words: Vec<String> = env::args().skip(1).collect();
+        let file = arguments.out.join(format!("{}.json", scenario.name));
+        let value = json!({
+            "scenario": scenario.name, "arguments": words, "machine": machine(), "versions": self.versions(),
+            "results": results,
+        });
+        fs::write(&file, format!("{value:#}\n")).map_err(|error| format!("write {}: {error}", file.display()))
+    }
 }
 
 /// The binaries of Villein to measure.

@@ -2,6 +2,7 @@
 
 mod busy;
 mod catalog;
+mod commands;
 mod consul;
 mod convergence;
 mod detection;
@@ -30,6 +31,7 @@ mod wire;
 use crate::cluster::Program;
 use crate::figures::Figures;
 use std::path::Path;
+use std::time::Instant;
 
 /// One measurement of one program.
 #[derive(Clone, Copy)]
@@ -59,16 +61,36 @@ pub(crate) struct Scenario {
     pub(crate) about: &'static str,
     /// Names of the programs that Villein is compared with. A target refers to the first, unless it names another.
     pub(crate) references: &'static [&'static str],
-    /// Function that measures a program once. `Err` says why the measurement failed.
-    pub(crate) run: fn(&Run<'_>, &mut Figures) -> Result<(), String>,
+    pub(crate) method: Method,
+}
+
+/// How a scenario is measured and shown.
+#[derive(Clone, Copy)]
+pub(crate) enum Method {
+    /// A function measures a program once, and each target gets a sentence. `Err` says why the measurement failed.
+    Figures(fn(&Run<'_>, &mut Figures) -> Result<(), String>),
+    /// Hundreds of times, in several tables. Each is shown as soon as all programs have had their turns in it.
+    Timings(&'static [TimingTable]),
+}
+
+/// A table of times with their targets.
+pub(crate) struct TimingTable {
+    pub(crate) title: &'static str,
+    /// Function that measures a program once. It begins nothing after the given time.
+    pub(crate) run: fn(&Run<'_>, Instant, &mut Figures) -> Result<(), String>,
 }
 
 macro_rules! scenarios {
     ($($references:tt { $($name:ident, $about:literal;)* })*) => {
         /// All scenarios.
         pub(crate) const ALL: &[Scenario] = &[$($(
-            Scenario { name: stringify!($name), about: $about, references: &$references, run: $name::run },
-        )*)*];
+            Scenario {
+                name: stringify!($name),
+                about: $about,
+                references: &$references,
+                method: Method::Figures($name::run),
+            },
+        )*)* commands::SCENARIO];
     };
 }
 
