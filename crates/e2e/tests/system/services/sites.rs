@@ -71,7 +71,7 @@ impl Proxy {
         };
         let example = |name: &str| localise(&fs::read_to_string(Path::new(EXAMPLES).join(name)).expect(name));
 
-        for name in [self.template, self.certificate_check] {
+        for name in [self.template, self.certificate_check, "check-certificate"] {
             fs::write(dir.path(name), example(name)).expect("it is writable");
         }
         fs::write(dir.path("main.conf"), localise(NGINX_MAIN)).expect("it is writable");
@@ -133,13 +133,22 @@ impl Cluster {
 
     /// Stores a new certificate for a name, with this kind of key.
     fn certify(&self, name: &str, key: &str) {
+        self.issue(name, key);
+        self.store(&name.replace('*', "_"));
+    }
+
+    /// Writes a new certificate and its key into the authority's file `value`.
+    fn issue(&self, name: &str, key: &str) {
         self.authority.shell(&format!(
             "openssl req -x509 -newkey {key} -nodes -subj /CN=site -addext 'subjectAltName=DNS:{name}' \
              -addext basicConstraints=CA:FALSE -CA intermediate.pem -CAkey intermediate.key -keyout key -out leaf \
              && cat leaf intermediate.pem key > value"
         ));
-        let (key, value) = (name.replace('*', "_"), self.authority.dir.path("value"));
-        succeeds(&self.servers[0], &format!("kv put tls/{key} @{}", value.display()));
+    }
+
+    fn store(&self, site: &str) {
+        let value = self.authority.dir.path("value");
+        succeeds(&self.servers[0], &format!("kv put tls/{site} @{}", value.display()));
     }
 
     /// Gives both servers the further service with this tag, or takes it away.
@@ -252,6 +261,21 @@ fn add_a_site(cluster: &Cluster) {
     );
 }
 
+/// Both programs would load these certificates, and clients would then refuse the sites.
+fn store_wrong_certificates(cluster: &Cluster) {
+    cluster.issue("other.test", ECDSA);
+    cluster.store("site1.test");
+    cluster.reports(&["'tls/site1.test' is not written: check: exit status 12"]);
+
+    cluster.issue("site1.test", ECDSA);
+    cluster.authority.shell("openssl x509 -in leaf -days -1 -key key | cat - key > value");
+    cluster.store("site1.test");
+    cluster.reports(&["'tls/site1.test' is not written: check: exit status 11"]);
+
+    cluster.answers("https://site1.test/", "site1 200");
+    cluster.certify("site1.test", ECDSA);
+}
+
 fn drain_a_server_and_the_new_site(cluster: &Cluster) {
     succeeds(&cluster.servers[1], "drain");
     for host in &cluster.load_balancers {
@@ -300,6 +324,7 @@ fn site_is_added_and_removed_among_twenty_without_a_lost_request() {
 
         cluster.loses_no_request(|| {
             add_a_site(&cluster);
+            store_wrong_certificates(&cluster);
             drain_a_server_and_the_new_site(&cluster);
             remove_the_site(&cluster);
             cluster.reports(&["Nothing is wrong."]);
