@@ -152,7 +152,7 @@ remedies! {
     job_without_record() = "make room in the store; 'villein voters' shows how full it is";
     locked_job(host) = "all hosts skip the job while its lock is held; on {host}, see with 'ps -ef --forest' and 'journalctl -u villein' whether that run hangs, and end it if it does";
     overdue_job() = "look for its lock in 'journalctl -u villein' on its hosts, which shows each run and its exit status; then run its line of the crontab by hand";
-    all_drained() = "run 'villein drain -off' on one of its hosts; add -service if only the service was drained";
+    all_drained() = "run 'villein drain -off' on one of its hosts; add -service or -instance if only that was drained";
     no_healthy_instance(service) = "'villein services {service}' shows why each instance is out of service";
     vanished_service(service) = "start an instance; if the service was removed on purpose, run 'villein services -dismiss {service}'";
     unknown_service() = "compare the name in that entry of \"files\", or in its template, with 'villein services'; correct it, or remove it if the service is retired; if it is right, start an instance";
@@ -181,7 +181,7 @@ remedies! {
     site_that_answered(site, advice) = "it answered before, so first check its backends ('villein services') and recent changes ('villein why {site}'); then {advice}";
     unresolved_site(name) = "try 'getent hosts {name}' on the host that checks, and repair that name in DNS or in the site check's \"check\"";
     silent_site() = "on its load balancers, look at the firewall ('nft list ruleset'), the addresses ('ip address') and the load; 'villein duties' shows the leader";
-    unreachable_site_address(duty) = "a host of its duty answers at its own address, so compare 'ip address', 'ss -lntp' and 'nft list ruleset' on the leader with that host and the check's URL; 'villein duties -move={duty}' moves the address to a standby";
+    unreachable_site_address(duty) = "a host of its duty answers at its own address, so see whether 'villein duties' shows a leader; if so, compare 'ip address', 'ss -lntp' and 'nft list ruleset' there with that host and the check's URL; 'villein duties -move={duty}' moves the address to a standby";
     unknown_site_duty() = "compare 'duty' in that host's site check with the names in 'villein duties', correct the wrong one, and run 'villein reload'";
     too_many_sites() = "name some of the sites in a second tag too, add a site check for that tag before this one, and run 'villein reload'";
     unused_site_tag() = "give a service that tag with its host name, or correct \"tag\" in the site check; then run 'villein reload'";

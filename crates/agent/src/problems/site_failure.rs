@@ -8,13 +8,12 @@ use villein_model::remedy::{self, Remedy};
 /// The remedy for a site that is checked regularly. If it has answered, its check is right, and something else has changed.
 pub(crate) fn of_site(site: &Site, error: &ProbeError, answering_duty: Option<&[u8]>) -> Remedy {
     let name = remedy::argument(site.name().as_bytes());
-    let advice = if site.check.tag.is_some() && error.kind == ProbeErrorKind::Tls {
-        remedy::tagged_site_with_tls_error(&name)
-    } else {
-        remedy(&site.check.rule, error, answering_duty)
-    };
+    if site.check.tag.is_some() && error.kind == ProbeErrorKind::Tls {
+        return remedy::tagged_site_with_tls_error(&name);
+    }
 
     // A load balancer that answers at its own address shows that the backends work.
+    let advice = remedy(&site.check.rule, error, answering_duty);
     let is_of_address = answering_duty.is_some() && is_unanswered(error);
     if site.has_answered && !is_of_address { remedy::site_that_answered(name, advice) } else { advice }
 }

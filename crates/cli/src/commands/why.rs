@@ -104,7 +104,7 @@ fn no_history(client: &mut Client, account: &Account) -> Failure {
     suggest::propose(client, std::slice::from_ref(&account.node));
     let name = escape::line(&account.node);
     let known = if account.status.is_empty() {
-        " knows no member, duty or service of that name"
+        " knows no member, duty, service, site or job of that name"
     } else {
         " has only just discovered it"
     };

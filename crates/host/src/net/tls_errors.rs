@@ -50,6 +50,9 @@ pub(super) fn explain(error: &Error, peer: Peer) -> String {
         (Error::AlertReceived(HandshakeFailure), Peer::Server) => {
             "the server has refused the handshake; it may demand a client certificate, or offer only old ciphers: see its log"
         }
+        (Error::AlertReceived(AlertDescription::UnrecognisedName), Peer::Server) => {
+            "the server has no certificate for this name; give it one, or correct the name"
+        }
         (Error::AlertReceived(NoApplicationProtocol) | Error::NoApplicationProtocol, _) => {
             "the two sides have no version of HTTP in common; gRPC needs HTTP/2, and all else HTTP/1.1"
         }

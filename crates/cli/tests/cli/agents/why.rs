@@ -23,7 +23,7 @@ fn failure_is_explained_by_its_witnesses(runtime: Runtime) {
 
     let Printed { stdout, stderr, status } = why(&["nobody"]);
     assert_eq!((&*stdout, status), ("", Some(1)), "{stderr}");
-    assert!(stderr.contains("knows no member, duty or service of that name"), "{stderr}");
+    assert!(stderr.contains("knows no member, duty, service, site or job of that name"), "{stderr}");
 
     agents[3].signal("KILL");
     let failed = "[WARN] agent: web4 has failed: detected by web";
