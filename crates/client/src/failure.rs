@@ -57,7 +57,7 @@ pub fn failed(what: &str) -> impl FnOnce(RpcError) -> Failure {
 pub fn error_text(error: &RpcError) -> Vec<u8> {
     match error {
         RpcError::Refused(words) if *words == refusal::UNSUPPORTED_COMMAND => {
-            b"the agent does not support this command: if it is Serf, replace it with Villein".to_vec()
+            b"the agent does not support this command: if it is Serf, replace it with Villein; otherwise upgrade it".to_vec()
         }
         RpcError::Refused(words) => reworded(words).to_vec(),
         other => other.to_string().into_bytes(),

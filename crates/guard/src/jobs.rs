@@ -77,7 +77,7 @@ impl GuardState {
     pub(super) fn warn_of_leftovers(&mut self) {
         self.log.print(format!(
             "Stopping processes that the command left running, so its output may be incomplete. \
-             They may run for -grace (now {}), unless lock gets a signal or loses its lease; make the command wait for them.",
+             They get the grace period (now {}), unless a signal arrives or the lease is lost; make the command wait for them.",
             duration_text(self.settings.grace)
         ));
     }

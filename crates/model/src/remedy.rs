@@ -145,13 +145,13 @@ remedies! {
     tags_too_long(how) = "{how}; 'villein validate /etc/villein' checks the size";
     failing_job_check() = "if 'villein status' shows the job as overdue, start there; otherwise run the job's check on that host by hand";
     failed_job(host, job) = "its output is in 'journalctl -u villein' on {host}; after the repair, run 'villein jobs -run={job}'";
-    missed_job(job) = "undrain or start a host that has the job, and run 'villein jobs -run={job}'; if its last host is gone for good, run 'villein kv delete _villein/jobs/{job}'";
+    missed_job(job) = "undrain or start a host that has the job, see in 'villein duties' that no lock has its name, and run 'villein jobs -run={job}'; if its last host is gone for good, run 'villein kv delete _villein/jobs/{job}'";
     future_job(host, job) = "correct the clock of {host}, which 'timedatectl' shows; the next run ends this warning, and 'villein jobs -run={job}' starts one now";
     job_without_store() = "run 'villein init' on one host; it also replaces static voters";
     job_without_zone() = "install the package tzdata, or correct the job's time_zone; 'timedatectl list-timezones' has the names";
     job_without_record() = "make room in the store; 'villein voters' shows how full it is";
     locked_job(host) = "all hosts skip the job while its lock is held; on {host}, see with 'ps -ef --forest' and 'journalctl -u villein' whether that run hangs, and end it if it does";
-    overdue_job() = "look for its lock in 'journalctl -u villein' on its hosts, which shows each run and its exit status; then run its line of the crontab by hand";
+    overdue_job() = "read the log of its scheduler, as with 'journalctl -u' and its unit, and then run it by hand; 'villein services' shows the hosts that watch it";
     all_drained() = "run 'villein drain -off' on one of its hosts; add -service or -instance if only that was drained";
     no_healthy_instance(service) = "'villein services {service}' shows why each instance is out of service";
     vanished_service(service) = "start an instance; if the service was removed on purpose, run 'villein services -dismiss {service}'";

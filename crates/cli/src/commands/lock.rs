@@ -4,12 +4,15 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
 use villein_client::{Failure, Outcome};
-use villein_config::guard::GuardSpec;
+use villein_config::guard::{GuardSpec, LEASE_NAME};
 use villein_core::limits::LEASE_ENDS_IN;
 use villein_guard::driver::front;
 use villein_rpc::Text;
 
 use crate::args::LockArgs;
+
+const NESTED: &str = "This command already runs under that lock, as a job of the same name does, so it would wait for ever. \
+                      Run it without 'villein lock'.";
 
 pub(crate) fn run(args: &LockArgs) -> Outcome {
     if args.words.is_empty() || command(args).is_empty() {
@@ -23,6 +26,11 @@ pub(crate) fn run(args: &LockArgs) -> Outcome {
         return Err(Failure::Remark("Write -- before the command: villein lock NAME -- COMMAND".into()));
     }
     let order = order(args).map_err(|why| Failure::Remark(why.into()))?;
+    let is_nested = std::env::var_os(LEASE_NAME).is_some_and(|held| held.as_bytes() == &*args.words[0]);
+    if is_nested && order.waits && args.timeout_ns == 0 {
+        return Err(Failure::Remark(NESTED.into()));
+    }
+
     let words = args.words[..1].iter().chain(command(args));
     let words: Vec<OsString> = words.map(|word| OsStr::from_bytes(word).to_owned()).collect();
     match front::run(&words, order, args.timeout_ns)? {

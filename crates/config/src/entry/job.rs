@@ -96,6 +96,11 @@ pub fn parse(spec: &RawJob) -> Result<JobRule, Diagnostic> {
 
     let run =
         given(&spec.run).ok_or_else(|| Diagnostic::missing("run", "is missing: write the job's command"))?;
+    // The shell would succeed at once, and the guard would then stop the work.
+    if run.trim_ascii_end().strip_suffix(b"&").is_some_and(|rest| !rest.ends_with(b"\\")) {
+        return Err(Diagnostic::fatal("run", "must not run in the background: remove the final &"));
+    }
+
     let timeout = match spec.timeout_ns {
         None => None,
         Some(nanos @ 1..) => Some(Duration::from_nanos(nanos.cast_unsigned())),
@@ -131,6 +136,8 @@ mod tests {
                 r#""name": "a", "schedule": "0 3 * * *", "run": "a", "time_zone": "../a""#,
                 Some("jobs[0].time_zone"),
             ),
+            (r#""name": "a", "schedule": "0 3 * * *", "run": "a & ""#, Some("jobs[0].run")),
+            (r#""name": "a", "schedule": "0 3 * * *", "run": "a & b & wait""#, None),
             (r#""name": "a", "schedule": "0 3 * * *", "run": "a", "timeout": "0s""#, Some("jobs[0].timeout")),
         ] {
             let json =

@@ -49,6 +49,8 @@ pub(super) struct Job {
 struct Reported {
     client: RequestId,
     stage: RunStage,
+    /// The time of day of the report. Without a quorum, an outcome is stored much later.
+    unix_seconds: i64,
 }
 
 impl Job {
@@ -102,7 +104,8 @@ impl Job {
         RunReport { lease, stage }: RunReport,
         cx: &mut Cx<'_>,
     ) {
-        let earlier = self.runs.insert(lease, Reported { client, stage }).map(|run| run.stage);
+        let reported = Reported { client, stage, unix_seconds: cx.clock.unix_seconds };
+        let earlier = self.runs.insert(lease, reported).map(|run| run.stage);
         if let RunStage::Ended(outcome) = stage
             && earlier != Some(stage)
             && outcome != Outcome::Lost
@@ -221,7 +224,7 @@ impl Job {
         let own = own_name(cx);
         for (lease, run) in &self.runs {
             if let RunStage::Ended(outcome) = run.stage {
-                record.finish(&own, *lease, outcome, cx.clock.unix_seconds);
+                record.finish(&own, *lease, outcome, run.unix_seconds);
             }
         }
 

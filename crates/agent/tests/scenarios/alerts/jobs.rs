@@ -69,7 +69,7 @@ fn overdue_job_names_the_holder_of_its_lock() {
     fail(cluster, &[0, 1, 2]);
 
     for (at, name, expected) in [
-        (2, "other", "odd backup: has not succeeded in time (look for its lock"),
+        (2, "other", "odd backup: has not succeeded in time (read the log of its scheduler"),
         (1, "backup", "odd backup: has not succeeded in time: n2 has held its lock for "),
     ] {
         cluster.local_client(at, CLIENT + 1);

@@ -90,6 +90,7 @@ fn run_survives_a_restart_and_is_lost_with_its_guard(runtime: Runtime) {
         &json!([
             {"name": "long", "schedule": RARELY, "run": command},
             {"name": "hung", "schedule": RARELY, "run": "sleep 600", "timeout": "100ms"},
+            {"name": "own", "schedule": RARELY, "run": format!("{} lock own -- true", Program::Villein.path())},
         ]),
     );
     let start = |host: &Host, count| {
@@ -112,11 +113,16 @@ fn run_survives_a_restart_and_is_lost_with_its_guard(runtime: Runtime) {
     await_result(&host, "hung", Some("timed_out"));
     await_status(&host, "lost its run on runs");
 
+    await_result(&host, "own", None);
+    succeeds(&host, "jobs -run=own");
+    await_result(&host, "own", Some("failed"));
+    host.agent.wait_for("already runs under that lock");
+
     // A job that is removed while its agent is stopped ends its warning too.
     fs::remove_file(host.dir.path("etc/jobs.json")).expect("it exists");
     host.restart("TERM");
     let listed = || villein(&host, "jobs -format=json").stdout;
-    first("both jobs are gone", listed, |listed| listed.contains("\"jobs\": []"));
+    first("all jobs are gone", listed, |listed| listed.contains("\"jobs\": []"));
     assert_eq!(host.dir.read("started").lines().count(), 2);
 }
 
