@@ -53,7 +53,7 @@ impl Agent {
                 }
                 Effect::Discovered(rules) => self.on_discovered(&rules, out),
                 Effect::HostChecks(rules) => self.send(health::Input::HostChecks(&rules), out),
-                Effect::CheckStates(states) => self.on_check_states(states, out),
+                Effect::CheckStates(states) => self.on_check_states(&states, out),
                 Effect::Announce(part) => self.announce(part, unix_seconds, out),
                 Effect::WithdrawInstances => self.withdraw_instances(unix_seconds, out),
                 Effect::TlsFileWritten(path) => self.on_tls_file_written(&path, out),
@@ -140,8 +140,8 @@ impl Agent {
         self.consul.on_instances_changed(self.clock.now);
     }
 
-    fn on_check_states(&mut self, states: Vec<CheckState>, out: &mut Outbox) {
-        self.send(instances::Input::CheckStates(&states), out);
+    fn on_check_states(&mut self, states: &[CheckState], out: &mut Outbox) {
+        self.send(instances::Input::CheckStates(states), out);
         self.parts.discovery.index.on_checks(states, self.clock.unix_seconds);
     }
 

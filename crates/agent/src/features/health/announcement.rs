@@ -116,8 +116,9 @@ pub(super) fn fit_list(
             endpoint.service.tags.remove(WARNING_TAG.as_bytes());
         }
         let instance = endpoint.listed();
-        if (size + Size::of(&instance)).fits(Size::HOST) {
-            size = size + Size::of(&instance);
+        let grown = size + Size::of(&instance);
+        if grown.fits(Size::HOST) {
+            size = grown;
             listed.push(instance);
         } else {
             left_out.push(endpoint.label());

@@ -199,23 +199,38 @@ impl SavedResult {
 
 impl fmt::Display for SavedHealth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut parts: Vec<String> = drain_parts(self.drain.as_ref()).collect();
-        parts.extend(self.failing_checks.iter().map(|name| format!("check {name} fails")));
-        parts.extend(self.boot.iter().map(|id| format!("boot {id}")));
+        let mut separator = "";
+        let mut write = |part: fmt::Arguments<'_>| {
+            f.write_str(std::mem::replace(&mut separator, "; "))?;
+            f.write_fmt(part)
+        };
+
+        for part in drain_parts(self.drain.as_ref()) {
+            write(format_args!("{part}"))?;
+        }
+        for name in &self.failing_checks {
+            write(format_args!("check {name} fails"))?;
+        }
+        if let Some(id) = &self.boot {
+            write(format_args!("boot {id}"))?;
+        }
+
         for SavedService { name, drain, result } in &self.services {
-            let result = result.iter().map(|SavedResult { is_failing, port, boot }| {
-                format!("{} at {port} in boot {boot}", if *is_failing { "ill" } else { "well" })
-            });
-            parts.extend(
-                drain_parts(drain.as_ref()).chain(result).map(|fact| format!("service {name} {fact}")),
-            );
+            for part in drain_parts(drain.as_ref()) {
+                write(format_args!("service {name} {part}"))?;
+            }
+            if let Some(SavedResult { is_failing, port, boot }) = result {
+                let state = if *is_failing { "ill" } else { "well" };
+                write(format_args!("service {name} {state} at {port} in boot {boot}"))?;
+            }
         }
+
         // It says what a backup may restore, so it stays until that has been read.
-        if self.author == Author::Release0_4 {
-            parts.extend(LASTING_MARK.map(str::to_owned));
+        match self.author {
+            Author::Unknown => Ok(()),
+            Author::Release0_4 => LASTING_MARK.iter().try_for_each(|part| write(format_args!("{part}"))),
+            Author::Current => write(format_args!("{CURRENT_MARK}")),
         }
-        parts.extend((self.author == Author::Current).then(|| CURRENT_MARK.to_owned()));
-        f.write_str(&parts.join("; "))
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the index of an entry changes only with that entry. One that has never changed costs no memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use villein_core::text::Text;
 use villein_model::out_of_service::OutOfService;
@@ -32,6 +32,13 @@ pub(crate) enum Part<'a> {
     Instance(&'a str),
     Verdict(&'a str),
     Maintenance(&'a str),
+}
+
+/// An instance of this host whose checks differ. It has none any more if it has gone.
+#[derive(Debug)]
+pub(super) struct ChangedChecks<'a> {
+    instance: String,
+    now: &'a [CheckState],
 }
 
 impl Part<'_> {
@@ -108,26 +115,45 @@ impl Entries {
         self.own.get(&state.instance)?.iter().find(|(old, _)| old.is_like(state))
     }
 
-    /// The services that have other checks now. The states of one instance follow each other.
-    pub(super) fn differing<'a>(&'a self, states: &'a [CheckState]) -> Vec<&'a str> {
-        let now: BTreeMap<_, _> = states
-            .chunk_by(|one, other| one.instance == other.instance)
-            .map(|all| (&all[0].instance, all))
-            .collect();
-        let is_kept = |old: &CheckState| {
-            now.get(&old.instance).is_some_and(|all| all.iter().any(|new| new.is_like(old)))
-        };
-        let gone = self.own.values().flatten().map(|(old, _)| old).filter(|old| !is_kept(old));
-        gone.chain(states.iter().filter(|new| self.find(new).is_none())).map(|one| &*one.service).collect()
+    /// The instances that have other checks now. The states of one instance follow each other.
+    pub(super) fn changed_checks<'a>(&self, states: &'a [CheckState]) -> Vec<ChangedChecks<'a>> {
+        let mut changed = Vec::new();
+        let mut remaining = 0;
+        for now in states.chunk_by(|one, other| one.instance == other.instance) {
+            let instance = &now[0].instance;
+            let before = self.own.get(instance).map_or_default(Vec::as_slice);
+            remaining += usize::from(!before.is_empty());
+            if before.len() != now.len() || before.iter().zip(now).any(|((old, _), new)| !old.is_like(new)) {
+                changed.push(ChangedChecks { instance: instance.clone(), now });
+            }
+        }
+
+        if remaining < self.own.len() {
+            let present: BTreeSet<&String> = states.iter().map(|state| &state.instance).collect();
+            let gone = self.own.keys().filter(|instance| !present.contains(instance));
+            changed.extend(gone.map(|instance| ChangedChecks { instance: instance.clone(), now: &[] }));
+        }
+        changed
     }
 
-    pub(super) fn on_checks(&mut self, states: Vec<CheckState>, index: u64) {
-        let mut own = BTreeMap::<_, Vec<_>>::new();
-        for state in states {
-            own.entry(state.instance.clone())
-                .or_default()
-                .push(self.find(&state).cloned().unwrap_or((state, index)));
+    /// The services that an instance belongs to before and after its change.
+    pub(super) fn services_of<'a>(&'a self, changed: &'a ChangedChecks<'a>) -> impl Iterator<Item = &'a str> {
+        let before = self.own_checks(&changed.instance).map(|(state, _)| state);
+        before.chain(changed.now).map(|state| &*state.service)
+    }
+
+    pub(super) fn on_checks(&mut self, changed: Vec<ChangedChecks<'_>>, index: u64) {
+        for ChangedChecks { instance, now } in changed {
+            let indexed =
+                |state: &CheckState| self.find(state).cloned().unwrap_or_else(|| (state.clone(), index));
+            let checks: Vec<_> = now.iter().map(indexed).collect();
+
+            let own = Arc::make_mut(&mut self.own);
+            if checks.is_empty() {
+                own.remove(&instance);
+            } else {
+                own.insert(instance, checks);
+            }
         }
-        self.own = Arc::new(own);
     }
 }

@@ -201,12 +201,15 @@ impl Index {
     }
 
     /// Takes the states of this host's single checks.
-    pub(crate) fn on_checks(&mut self, states: Vec<CheckState>, unix_seconds: i64) {
+    pub(crate) fn on_checks(&mut self, states: &[CheckState], unix_seconds: i64) {
+        let changed = self.entries.changed_checks(states);
         if self.last > 0 {
-            let services = self.entries.differing(&states).into_iter().filter(|name| !name.is_empty());
-            self.advance(services.map(Topic::service).chain([Topic::All]).collect(), unix_seconds);
+            let services = changed.iter().flat_map(|one| self.entries.services_of(one));
+            let topics =
+                services.filter(|name| !name.is_empty()).map(Topic::service).chain([Topic::All]).collect();
+            self.advance(topics, unix_seconds);
         }
-        self.entries.on_checks(states, self.last);
+        self.entries.on_checks(changed, self.last);
     }
 
     /// An expelled host is in no response. That changes so rarely that all watchers may look again.
