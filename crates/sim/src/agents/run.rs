@@ -129,7 +129,9 @@ impl Run<'_> {
             self.world.change_setting();
             self.require(Rule::FilesFollowKeys, DELIVERY, keys::outdated_file)?;
         }
-        if self.world.env.plan.features.mirror.is_some() {
+        // A lost store takes no write that a mirror could follow.
+        if self.world.env.plan.store == Some(Store::Managed) && self.world.env.plan.features.mirror.is_some()
+        {
             for (slots, payload) in [(0..MIRRORED, Some(Payload::Sound)), (0..1, None)] {
                 self.world.change_mirrored(HostId(0), slots, payload);
                 self.require(Rule::MirrorsFollowKeys, DELIVERY, mirror::outdated)?;
