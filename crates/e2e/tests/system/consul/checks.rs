@@ -108,7 +108,7 @@ fn external_name_is_a_cname_and_is_never_probed_at_a_link_local_address() {
         near.set_nonblocking(true).expect("it is a socket");
         assert_eq!(near.accept().err().map(|error| error.kind()), Some(ErrorKind::WouldBlock));
         for (name, kind, expected) in [
-            ("db", "A", "db.example."),
+            ("db", "A", "db.example.\n127.0.0.7"),
             ("db", "SRV", "1 1 80 db.example."),
             ("mail_queue.worker", "A", "127.0.0.1"),
             ("mail_queue.worker", "SRV", ""),
