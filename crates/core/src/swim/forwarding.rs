@@ -1,6 +1,6 @@
 //! Prompt sending: new messages are passed on at once, and not with the next gossip tick.
 //!
-//! A node that gets a message for the first time tells the next nodes in the [graph](super::graph), and those tell the
+//! A node that gets a message for the first time tells the next nodes in the [graph], and those tell the
 //! next. So a message is everywhere after a few times the delay of one packet. Messages in quick succession share
 //! packets. After a pause, rounds may follow each other at once; otherwise they are an eighth of a gossip interval
 //! apart. At that pace a node sends at most eight times the packets of Serf's agent while there is something new to say, and
