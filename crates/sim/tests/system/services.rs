@@ -157,10 +157,11 @@ fn report_rules_can_fail() {
         Fault::SilentDrain,
         &[(0, PROXY, Kill(secs(20))), (8000, CHECKED, Drain(WEB, 0))],
     );
+    // A container replaces the state file. A registration is appended, which needs no writable directory.
     breaks(
         Rule::WriteFailuresShow,
         Fault::SilentStatus,
-        &[(0, CHECKED, Unwritable(secs(20))), (100, CHECKED, Register(0, 0))],
+        &[(0, CHECKED, Unwritable(secs(20))), (100, CHECKED, RunContainer(1))],
     );
     breaks(Rule::StatusIsTrue, Fault::SilentStatus, &[(0, 4, Retire(false))]);
 }
