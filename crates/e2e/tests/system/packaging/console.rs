@@ -47,9 +47,19 @@ impl Step {
     }
 }
 
+/// The text of a page. `PATH ## HEADING` gives only the section with that heading, and its subsections.
+#[track_caller]
 pub(super) fn page(path: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path))
-        .expect("the page exists")
+    let (file, heading) = path.split_once(" ## ").unwrap_or((path, ""));
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file);
+    let text = fs::read_to_string(file).expect("the page exists");
+    if heading.is_empty() {
+        return text;
+    }
+
+    let mut sections = text.split("\n## ").filter_map(|section| section.split_once('\n'));
+    let (_, section) = sections.find(|(first, _)| *first == heading).expect("the page has the section");
+    section.to_owned()
 }
 
 /// The text of each fenced block in this language.
