@@ -1,11 +1,11 @@
-//! Pastes the blocks of the README, the quick start and the guides to members and events whole, as those pages have them.
+//! Pastes the blocks of the README, the first pages and the guides to members and events whole, as those pages have them.
 
 use super::console::{Console, ROOT, UNPRIVILEGED, blocks, page};
 use crate::harness::namespaces::can_run;
 
 const PROGRAMS: [(&str, &str); 3] = [("python3", "python3"), ("dig", "dnsutils"), ("setpriv", "util-linux")];
 
-/// What the README describes in words: a cluster of three voters, in which `lb1` leads and `lb2` is the standby.
+/// What "Concepts" describes in words: a cluster of three voters, in which `lb1` leads and `lb2` is the standby.
 const CLUSTER: &str = "
 boot lb1 10.0.0.1 && boot lb2 10.0.0.2 && boot web1 10.0.0.11 &&
 on lb2 villein init >token &&
@@ -46,20 +46,19 @@ fn readme_on_one_machine_prints_what_it_shows() {
         return;
     }
     let page = page("README.md");
-    let [service, _, _, _, serf] = sessions(&page)[..] else { panic!("each session needs a test") };
+    let [service] = sessions(&page)[..] else { panic!("each session needs a test") };
 
     let mut console = Console::open(UNPRIVILEGED);
     console.paste(service);
-    console.paste(serf);
 }
 
 #[test]
-fn readme_floating_address_survives_a_power_loss_and_a_mistake() {
+fn concepts_floating_address_survives_a_power_loss_and_a_mistake() {
     if !can_run(&[("busybox", "busybox-static")]) {
         return;
     }
-    let page = page("README.md");
-    let [_, before, after, mistake, _] = sessions(&page)[..] else { panic!("each session needs a test") };
+    let page = page("docs/getting-started/concepts.md");
+    let [before, after, mistake] = sessions(&page)[..] else { panic!("each session needs a test") };
     let connect = "on web1 bash -c ': </dev/tcp/10.0.0.100/80'";
     let is_reachable = format!("until {connect}; do sleep 0.5; done");
 

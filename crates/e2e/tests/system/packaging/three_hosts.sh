@@ -1,4 +1,4 @@
-# The cluster of the README's floating address: three network namespaces on a bridge. The shell that reads this
+# The cluster of the floating address in "Concepts": three network namespaces on a bridge. The shell that reads this
 # has mount, PID and network namespaces of its own, so nothing needs to be removed afterwards.
 
 on() { ip netns exec "$@"; }
