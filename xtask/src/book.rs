@@ -1,7 +1,7 @@
 //! `cargo xtask book`: renders the manual with mdBook, into `target/book`.
 //!
 //! Pages link to the files beside the README and to the examples, and mdBook copies everything below its source directory. So
-//! the source is a copy of just those, at their usual places.
+//! the source is a copy of just those, at their usual places, and without the specification of Serf.
 
 use crate::{dist, links};
 use std::collections::BTreeMap;
@@ -46,6 +46,8 @@ pub(crate) fn build() -> Result<(), String> {
             .arg(work.join("src"))
             .current_dir(crate::root()),
     )?;
+    let specification = work.join("src").join(links::SPECIFICATION);
+    fs::remove_dir_all(&specification).map_err(|error| format!("{}: {error}", specification.display()))?;
     dist::run(Command::new(mdbook).arg("build").arg(&work))?;
     println!("Open {}", crate::target_dir().join("book/index.html").display());
     Ok(())

@@ -1,15 +1,19 @@
 //! Checks citations of the protocol specification, such as `gossip.md 13.10`.
 //!
-//! The pages are those of `docs/protocol`; a section is a heading that begins with its number.
+//! The pages are those of [`DIRS`]; a section is a heading that begins with its number.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+/// The directories of the pages. A citation names no directory, so their pages must have different names.
+const DIRS: [&str; 2] = ["docs/protocol", "docs/spec/serf"];
+
 /// The name of each page, and of each section in the form `gossip.md 13.10`.
-pub(crate) fn sections(dir: &Path) -> BTreeSet<String> {
+pub(crate) fn sections(root: &Path) -> BTreeSet<String> {
     let mut sections = BTreeSet::new();
-    for entry in fs::read_dir(dir).expect("the protocol is described") {
+    for entry in DIRS.iter().flat_map(|dir| fs::read_dir(root.join(dir)).expect("the protocol is described"))
+    {
         let path = entry.expect("the dir can be read").path();
         let page = path.file_name().expect("an entry has a name").to_string_lossy().into_owned();
         let text = fs::read_to_string(&path).expect("a page is UTF-8 text");

@@ -12,6 +12,9 @@ pub(crate) const INDEX: &str = "docs/README.md";
 /// The pages that list the manual's pages. The first one also lists the others.
 pub(crate) const INDEXES: [&str; 3] = [INDEX, "docs/reference/README.md", "docs/internals/README.md"];
 
+/// The specification of Serf. The book and the packages leave it out, so their pages may name it but must not link to it.
+pub(crate) const SPECIFICATION: &str = "docs/spec/";
+
 /// Directories without files of ours: build output, fuzzer inputs, and what earlier releases wrote.
 const SKIPPED: [&str; 5] = [".git", "target", "corpus", "artifacts", "released"];
 
@@ -46,6 +49,15 @@ fn is_markdown(path: &str) -> bool {
     Path::new(path).extension().is_some_and(|extension| extension == "md")
 }
 
+fn is_in_manual(page: &str) -> bool {
+    page.starts_with("docs/") && !page.starts_with(SPECIFICATION)
+}
+
+/// Whether the book and the packages have this page.
+fn is_published(page: &str) -> bool {
+    is_in_manual(page) || !page.contains('/')
+}
+
 fn broken(files: &Files) -> Vec<String> {
     let pages = files.iter().filter(|(path, _)| is_markdown(path));
     let anchors: BTreeMap<&str, _> = pages.map(|(path, text)| (path.as_str(), anchors(text))).collect();
@@ -68,13 +80,17 @@ fn broken(files: &Files) -> Vec<String> {
             if INDEXES.contains(&name.as_str()) {
                 indexed.insert(path.clone());
             }
+            if is_published(name) && path.starts_with(SPECIFICATION) {
+                let advice = format!("{path} is not in the book or the packages: name it without a link");
+                problems.insert((name, line, advice));
+            }
             found.push((line, path, decode(anchor)));
         }
         for (line, path, anchor) in found {
             problems.extend(problem(&path, &anchor).map(|problem| (name, line, problem)));
         }
     }
-    let unlisted = anchors.keys().filter(|page| page.starts_with("docs/") && !indexed.contains(**page));
+    let unlisted = anchors.keys().filter(|page| is_in_manual(page) && !indexed.contains(**page));
     let problems = problems.into_iter().map(|(name, line, problem)| format!("{name}:{line}: {problem}"));
     problems.chain(unlisted.map(|page| format!("{INDEX}: no link to {page}"))).collect()
 }
@@ -320,6 +336,19 @@ mod tests {
     #[test]
     fn every_page_must_be_in_the_index() {
         assert_eq!(problems("docs/guides/new.md", ""), ["docs/README.md: no link to docs/guides/new.md"]);
+    }
+
+    #[test]
+    fn specification_needs_no_index_and_gets_no_link_from_a_published_page() {
+        let spec = "docs/spec/serf/cli.md";
+        assert_eq!(problems(spec, "# Top\n[a](#top) [b](../../guides/dns.md)"), [""; 0]);
+
+        let files = [(INDEX, "`docs/spec/serf/cli.md`\n[a](spec/serf/cli.md)"), (spec, "")];
+        let files = files.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
+        assert_eq!(
+            broken(&files),
+            [format!("{INDEX}:2: {spec} is not in the book or the packages: name it without a link")]
+        );
     }
 
     #[test]

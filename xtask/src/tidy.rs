@@ -79,7 +79,7 @@ pub(crate) fn run() -> bool {
         collect(&root.join(dir), &mut sources);
     }
     sources.sort();
-    let sections = citations::sections(&root.join("docs/protocol"));
+    let sections = citations::sections(&root);
     let mut names = vocabulary::Names::default();
     for path in &sources {
         let text = fs::read_to_string(path).expect("a source file is UTF-8 text");

@@ -120,7 +120,7 @@ fn gather(platform: Platform, target: &Path, epoch: Epoch) -> Result<Contents, S
     })
 }
 
-/// The Markdown and licence files in the workspace root, everything below `docs`, and the source that the README links to.
+/// The Markdown and licence files in the workspace root, the manual below `docs`, and the source that the README links to.
 pub fn documents() -> Result<Vec<(String, Vec<u8>)>, String> {
     let root = crate::root();
     let mut names: Vec<String> =
@@ -133,8 +133,8 @@ pub fn documents() -> Result<Vec<(String, Vec<u8>)>, String> {
         }
     }
     names.push("crates/core/examples/node.rs".to_owned());
-    // Hidden files are those of editors.
-    names.retain(|name| !name.contains("/."));
+    // Hidden files are those of editors. The specification of Serf is only for readers of the code.
+    names.retain(|name| !name.contains("/.") && !name.starts_with("docs/spec/"));
     names.sort();
     let read = |name: String| {
         let content = tools::read(&root.join(&name))?;

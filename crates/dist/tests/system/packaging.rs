@@ -102,6 +102,7 @@ fn archive_is_complete_and_reproducible() {
         list.lines().any(|line| line.starts_with("-rw-r-----") && line.ends_with("/agent.json")),
         "{list}"
     );
+    assert!(!list.contains("docs/spec/"), "{list}");
     follow_links(&scratch.path().join("second/content"));
     let is_settled = |line: &str| line.contains(" 0/0 ") && line.contains(" 2001-09-09 01:46:40 ");
     assert!(list.lines().all(is_settled), "{list}");
