@@ -9,6 +9,16 @@ use villein_core::time::Duration;
 const HTTP_CLIENT_RECENT: Duration = Duration::from_mins(2);
 
 impl Agent {
+    /// Whether the agent stays for the whole delay after its leave, even if all members have confirmed that.
+    pub(super) fn needs_leave_delay(&self) -> bool {
+        // Other hosts' load balancers need time to drop these instances, which may end with the agent, as in a container.
+        let has_instances = self.services.on(self.node.name()).next().is_some();
+        let withdraws_instances = has_instances && !self.is_restarting && self.node.others_live();
+
+        // Local consumers finish their work meanwhile, and Serf always stays for that time.
+        withdraws_instances || self.has_consumers() || self.settings.is_serf
+    }
+
     pub(super) fn has_consumers(&self) -> bool {
         let settings = &self.settings;
         let is_configured = settings.is_embedded

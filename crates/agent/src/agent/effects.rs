@@ -243,8 +243,7 @@ impl Agent {
                 self.propagate_duties_stopped(out);
             }
             Transition::Stop => {
-                // Consumers finish their work while the leave propagates, and Serf always stays for that time.
-                if !self.has_consumers() && !self.settings.is_serf {
+                if !self.needs_leave_delay() {
                     self.node.hurry_leave();
                 }
                 with_cx!(self, out, |cx| self.features.stop(cx));

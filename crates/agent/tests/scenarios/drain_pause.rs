@@ -162,12 +162,18 @@ fn stop_pauses(mut cluster: Cluster) -> bool {
 }
 
 #[test]
-fn stop_pauses_only_for_a_consumer_or_a_member_that_may_hear_it() {
+fn stop_pauses_only_for_a_consumer_an_instance_or_an_unconfirmed_member() {
     assert!(!stop_pauses(cluster(&[json!({})])));
     assert!(stop_pauses(cluster(&[json!({"event_handlers": ["member-leave=follow"]})])));
 
     let pair = || cluster(&[json!({}), json!({})]);
-    assert!(stop_pauses(pair()));
+    assert!(!stop_pauses(pair()));
+    assert!(stop_pauses(hosts(0, json!({"event_handlers": ["member-leave=follow"]}))));
+
+    let serving = json!({"services": [{"name": "web", "port": 80, "check": "none"}]});
+    assert!(!stop_pauses(cluster(std::slice::from_ref(&serving))));
+    assert!(!stop_pauses(hosts(1, serving.clone())));
+    assert!(stop_pauses(hosts(0, serving)));
 
     let mut with_failed = pair();
     kill(&mut with_failed, 1);

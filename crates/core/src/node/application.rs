@@ -28,7 +28,7 @@ impl Node {
         self.due = earliest([self.due, Some(now)]);
     }
 
-    /// Has a later leave end without its [delay](crate::config::Config::leave_propagate_delay) if no other node could hear of it.
+    /// Has a later leave end as soon as every member is known to have it, without its [delay](crate::config::Config::leave_propagate_delay).
     pub fn hurry_leave(&mut self) {
         self.serf.hurry_leave();
     }

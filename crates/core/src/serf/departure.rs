@@ -41,6 +41,11 @@ pub(super) struct Departure {
 }
 
 impl Departure {
+    /// Whether the member with this name has yet to confirm the announcement.
+    pub(super) fn awaits(&self, name: &[u8]) -> bool {
+        self.unconfirmed.contains_key(name)
+    }
+
     fn word<'a>(&self, node: &'a [u8]) -> Absent<'a> {
         Absent { ltime: self.ltime, node, cause: self.cause, within_ms: self.within_ms }
     }

@@ -2,13 +2,15 @@
 //! (gossip.md 12, 13.15, 13.16).
 //!
 //! A leave waits three times: for the gossip of its intent, for the gossip of this node's own death, and for the other
-//! nodes to hear of it. The intent comes first, because the others would otherwise take the death for a failure. The
-//! invariant: whatever waits for a broadcast also has a timer.
+//! nodes to hear of it. The intent comes first, because the others would otherwise take the death for a failure. In a
+//! hurried leave, each wait also ends when all members have confirmed that they know what this node knows (native.md 11.1).
+//! The invariant: whatever waits for a broadcast also has a timer.
 
 use std::collections::BTreeMap;
 
 use super::presence::Source;
 use super::{Due, Serf};
+use crate::backoff::Backoff;
 use crate::broadcast::{SerfQueue, Token};
 use crate::command::{CommandError, CommandId, Reply, Size};
 use crate::cx::Cx;
@@ -18,8 +20,14 @@ use crate::note::Note;
 use crate::swim::Swim;
 use crate::text::Text;
 use crate::time::{Duration, Instant};
-use crate::wire::message::{LeaveIntent, SerfMessage};
+use crate::wire::message::{LeaveIntent, Message, SerfMessage, View};
 use crate::wire::serf::encode_meta;
+
+/// Times that a member is asked about each broadcast of a leave. Its acks take gossip along that others may need.
+const CHECKS: u32 = 6;
+
+/// The first pause between two checks is this fraction of a gossip interval: the few hops that forwarding needs.
+const CHECK_PAUSE_DIVISOR: u32 = 50;
 
 /// Progress of this node's leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +54,10 @@ pub(super) struct Leaving {
     stage: Stage,
     /// Whether the application has no use for the time in which the leave propagates.
     is_hurried: bool,
+    /// Lamport time of the intent, once the leave has begun.
+    ltime: u64,
+    /// Times that the members have been asked about the last broadcast of the leave.
+    checks: u32,
     leavers: Vec<CommandId>,
     waits: BTreeMap<Token, Wait>,
     /// The members that this node has forced out while they seemed alive, each with the end of its race with their announcement.
@@ -57,6 +69,8 @@ impl Leaving {
         Leaving {
             stage: Stage::Here,
             is_hurried: false,
+            ltime: 0,
+            checks: 0,
             leavers: Vec::new(),
             waits: BTreeMap::new(),
             forced: BTreeMap::new(),
@@ -104,8 +118,9 @@ impl Serf {
         let name = self.home.name.clone();
         let announced = self.departure.as_ref().map(|departure| departure.ltime);
         let ltime = announced.unwrap_or_else(|| self.members.clock.tick());
+        self.leaving.ltime = ltime;
         match self.send_leave_intent(LeaveIntent { ltime, node: &name, prune: false }, swim, cx) {
-            Some(token) => self.await_broadcast(token, Wait::LeaveIntent, cx),
+            Some(token) => self.await_leave_broadcast(token, Wait::LeaveIntent, cx),
             None => self.announce_death(swim, cx),
         }
         Ok(())
@@ -223,6 +238,7 @@ impl Serf {
     /// Ends the leave, because the other nodes have had the time to hear of it.
     pub(super) fn on_left(&mut self, cx: &mut Cx<'_>) {
         self.leaving.stage = Stage::Left;
+        self.timers.cancel(Due::LeaveCheck);
         self.deliver_all(cx);
         for id in std::mem::take(&mut self.leaving.leavers) {
             cx.out.reply(id, Reply::Done);
@@ -264,7 +280,7 @@ impl Serf {
                 }
                 match wait {
                     Wait::LeaveIntent => self.announce_death(swim, cx),
-                    _ => self.let_it_propagate(cx),
+                    _ => self.let_it_propagate(swim, cx),
                 }
             }
         }
@@ -274,22 +290,69 @@ impl Serf {
         let token = cx.broadcasts.token();
         swim.leave(token, cx);
         if swim.others_live() {
-            self.await_broadcast(token, Wait::OwnDeath, cx);
+            self.await_leave_broadcast(token, Wait::OwnDeath, cx);
         } else {
-            self.let_it_propagate(cx);
+            self.let_it_propagate(swim, cx);
         }
     }
 
-    fn let_it_propagate(&mut self, cx: &mut Cx<'_>) {
-        let is_needless = self.leaving.is_hurried && !self.may_be_heard();
+    /// Awaits a broadcast of this node's leave. A hurried leave also asks the members whether they have it.
+    fn await_leave_broadcast(&mut self, token: Token, wait: Wait, cx: &mut Cx<'_>) {
+        self.await_broadcast(token, wait, cx);
+        if self.leaving.is_hurried {
+            self.leaving.checks = 0;
+            self.timers.set(Due::LeaveCheck, cx.now);
+        }
+    }
+
+    /// Asks the members that have not confirmed the leave yet.
+    pub(super) fn on_leave_check_due(&mut self, swim: &mut Swim, cx: &mut Cx<'_>) {
+        // A view omits the members that are gone, so it does not tell a leave from a failure. But a member that
+        // acknowledges a packet with the intent knows that this is a leave.
+        let intent = LeaveIntent { ltime: self.leaving.ltime, node: &self.home.name, prune: false };
+        swim.check_views(&Message::Serf(SerfMessage::Leave(intent)), cx);
+
+        let pause =
+            Backoff::unbounded(self.settings.gossip_interval / CHECK_PAUSE_DIVISOR).nth(self.leaving.checks);
+        self.leaving.checks += 1;
+        if self.leaving.checks < CHECKS {
+            self.timers.set(Due::LeaveCheck, cx.now + pause);
+        }
+    }
+
+    /// Ends the present wait of the leave, if the last member has just confirmed it.
+    pub(super) fn on_view_confirmed(&mut self, swim: &Swim, cx: &mut Cx<'_>) {
+        if self.leaving.stage != Stage::Leaving || self.may_be_unheard(swim, cx.view) {
+            return;
+        }
+        let mut waits = self.leaving.waits.iter();
+        match waits.find(|(_, wait)| matches!(wait, Wait::LeaveIntent | Wait::OwnDeath)) {
+            Some((token, _)) => cx.broadcasts.finish(*token),
+            None => self.timers.set(Due::Left, cx.now),
+        }
+    }
+
+    fn let_it_propagate(&mut self, swim: &Swim, cx: &mut Cx<'_>) {
+        let is_needless = self.leaving.is_hurried && !self.may_be_unheard(swim, cx.view);
         let delay = if is_needless { Duration::ZERO } else { self.settings.leave_propagate_delay };
         self.timers.set(Due::Left, cx.now + delay);
     }
 
-    /// Whether another node may still hear of the leave. A failed member may be alive, and a join may have reached one.
-    fn may_be_heard(&self) -> bool {
+    /// Whether another node may still lack something that this node has to say.
+    fn may_be_unheard(&self, swim: &Swim, view: View) -> bool {
+        // A join may have reached a node that is no member yet, and views show neither unfired events nor removals.
+        let is_removing = self.leaving.waits.values().any(|wait| matches!(wait, Wait::Removal(_)));
+        if self.joining.is_running() || !self.queued_events.is_empty() || is_removing {
+            return true;
+        }
+
         let mut others = self.members.entries().filter(|(identity, _)| *identity.name() != *self.home.name);
-        self.joining.is_running()
-            || others.any(|(_, entry)| entry.plain != Status::Left || entry.phase.is_open())
+        others.any(|(identity, entry)| {
+            let name = identity.name();
+            let lacks_absence = self.departure.as_ref().is_some_and(|departure| departure.awaits(name));
+            let is_informed = swim.has_confirmed(name, view) && !lacks_absence;
+            // A failed member may be alive, and the next agent of an absent one may have started.
+            entry.phase.is_open() || (entry.plain != Status::Left && !is_informed)
+        })
     }
 }

@@ -114,6 +114,8 @@ enum Due {
     Broadcast(Token),
     /// Other nodes have had the time to hear that this node leaves.
     Left,
+    /// The next pings to the members that have not confirmed this node's leave.
+    LeaveCheck,
     /// The first of the postponed prunes.
     Prune,
     /// A check of the members that announced a leave, and could otherwise stay in that state forever.
@@ -362,6 +364,7 @@ impl Serf {
             Notice::OldKey { key, to } => self.hand_on_key(Newcomers { old: key, at: to }, swim, cx),
             Notice::Knocked { node, result } => self.on_restart_probed(&node, &result, swim, cx),
             Notice::Swept { node, result } => self.on_swept(&node, &result, swim, cx),
+            Notice::ViewConfirmed => self.on_view_confirmed(swim, cx),
             Notice::User { body, is_plaintext } => {
                 cx.is_plaintext = is_plaintext;
                 self.on_message(None, &body, cx);
@@ -390,6 +393,7 @@ impl Serf {
                 Due::Query(ltime) => self.on_query_over(ltime, cx),
                 Due::Broadcast(token) => self.on_broadcast_timeout(token, swim, cx),
                 Due::Left => self.on_left(cx),
+                Due::LeaveCheck => self.on_leave_check_due(swim, cx),
                 Due::Prune => self.on_prune_due(cx),
                 Due::Leaving => self.remind_leavers(cx),
                 Due::Mention => self.on_mention_due(cx),

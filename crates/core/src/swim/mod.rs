@@ -32,6 +32,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod verify;
+mod view_check;
 mod window;
 
 pub(crate) use self::compare::{Extent, Sums, group};
@@ -58,6 +59,7 @@ use self::relay::Relay;
 use self::rounds::Rounds;
 use self::suspicion::Suspicion;
 use self::table::Deck;
+use self::view_check::ViewCheck;
 use self::window::Window;
 use crate::broadcast::{Broadcasts, COMPOUND_ENTRY, Encoded, Token};
 use crate::config::{Config, Profile};
@@ -163,6 +165,7 @@ pub(crate) struct Swim {
     window: Window,
     awareness: Awareness,
     minority_check: MinorityCheck,
+    view_check: ViewCheck,
     /// Time at which a host last refused a datagram, which proves that the network works.
     pub(crate) last_refusal: Option<Instant>,
     /// Running probes for other nodes. The list is short, or at least bounded, and keeps its memory.
@@ -223,6 +226,7 @@ impl Swim {
             probe: None,
             probe_missed: false,
             minority_check: MinorityCheck::default(),
+            view_check: ViewCheck::default(),
             last_refusal: None,
             relays: Vec::new(),
             streams: Streams::default(),

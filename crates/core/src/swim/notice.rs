@@ -72,6 +72,8 @@ pub(crate) enum Notice {
     },
     /// A [probe of a remembered address](super::Swim::sweep) is over.
     Swept { node: Text, result: Result<(), ExchangeError> },
+    /// A member that was [asked](super::Swim::check_views) has the same view as this node.
+    ViewConfirmed,
     /// A join or reconnect is over.
     ExchangeDone {
         /// Purpose that was given to [`exchange`](super::Swim::exchange).

@@ -193,6 +193,7 @@ impl Swim {
             if !self.on_check_ack(ack.seq)
                 && !self.minority_check.hear(ack.seq)
                 && !self.on_conflict_ack(ack.seq, cx)
+                && !self.on_view_check_ack(ack, cx)
             {
                 self.on_relayed_ack(from.addr, ack.seq, cx);
             }

@@ -316,6 +316,7 @@ fn describe_notice(swim: &Swim, reported: &Notice) -> String {
         Notice::OldKey { .. } => unreachable!("these nodes have no keys"),
         Notice::ClaimantSilent { at } => format!("silent {at}"),
         Notice::Knocked { node, result } => format!("knocked {node} {result:?}"),
+        Notice::ViewConfirmed => unreachable!("only the layer above checks views"),
         Notice::Swept { .. } => unreachable!("only the layer above sweeps"),
         Notice::StateWanted { .. } => unreachable!("answered at once"),
     }

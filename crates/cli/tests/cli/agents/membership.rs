@@ -39,7 +39,9 @@ fn startup_join_is_parallel_and_interruptible(runtime: Runtime) {
 /// Two who ask for a leave get it, and neither they nor a reload cut it short.
 fn concurrent_leave_requests_all_succeed(runtime: Runtime) {
     let first = start(runtime, "127.64.17.1", "first", &[]);
-    let mut second = start(runtime, "127.64.17.2", "second", &[&runtime.here("-join=127.64.17.1")]);
+    // With a handler, the leave lasts long enough for the second request and the signal.
+    let flags = [&*runtime.here("-join=127.64.17.1"), "-event-handler=user=true"];
+    let mut second = start(runtime, "127.64.17.2", "second", &flags);
     let ask = || {
         let mut command = Command::new(Program::Villein.path());
         command.args(["leave", &format!("-rpc-addr={}", second.rpc)]).stdout(Stdio::piped());

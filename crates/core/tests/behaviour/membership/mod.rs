@@ -5,6 +5,7 @@ mod address_reuse;
 mod convergence;
 mod failure_detection;
 mod failure_recovery;
+mod hurried_leave;
 mod intents;
 mod large_cluster;
 mod leave;
