@@ -3,6 +3,7 @@
 //! Every member installs the new key before any encrypts with it, and all encrypt with it before the old keys are
 //! removed. The keys themselves record the progress: a new key carries a mark of the one that it replaces
 //! ([`Key::replaces`]). An interrupted rotation can therefore be resumed, and two concurrent ones converge on one key.
+//! A Serf agent can still have an old key in its keyring file after concurrent rotations; another rotation removes it.
 //! All steps are idempotent, and work with members of any release and of Serf.
 //!
 //! Invariant: a key is removed only after all live members have confirmed that they use the new one.

@@ -5,6 +5,9 @@
 //! newcomer itself, encrypted with the old key. Members that have the key lose nothing by that, and a part of the
 //! cluster that was cut off learns it from its first member. At last all are asked to use the key.
 //!
+//! A member whose TCP connections come from another address than it advertises may not be recognised. It then keeps
+//! failing and recovering, until the operator gives it the key.
+//!
 //! The invariants: a key leaves this node only encrypted with an installed one; it is handed on only if a change to it
 //! is under way ([`newest`]), so that a member that missed a change never brings an old key back.
 

@@ -90,7 +90,7 @@ fn reader(host: &Host, page: &str, language: &str, body: &str) -> Option<(String
         (_, "caddyfile") => {
             (body.to_owned(), "$VILLEIN_CONDA/caddy validate --adapter caddyfile --config example")
         }
-        ("prometheus", "yaml") => (format!("scrape_configs:\n{body}"), PROMETHEUS),
+        ("monitoring", "yaml") => (format!("scrape_configs:\n{body}"), PROMETHEUS),
         ("secrets", "json") if body.contains("kv_keys") => {
             let with_prefix = body.replacen('{', r#"{"encrypted_prefixes": [{"prefix": "secret/"}], "#, 1);
             (with_prefix.replace("OUTPUT-OF-KEYGEN", VALUE_KEY), VILLEIN)
