@@ -58,7 +58,7 @@ pub(super) fn text(lanes: &[Lane], outcomes: &[Outcome], time: Duration, slownes
 
         if outcome.cpu > budget_of(lane) {
             warnings.push(format!(
-                "\nWARNING: the lane {} has exceeded its CPU budget. See \"Keeping builds quick\" in CONTRIBUTING.md.",
+                "\nWARNING: the lane {} has exceeded its CPU budget. See docs/internals/ci.md#keeping-builds-quick.",
                 lane.name
             ));
         }

@@ -23,7 +23,7 @@ fn fuzz_targets_pass_corpus() {
     for target in targets() {
         let count = replay(target);
         println!("{}: {count} inputs", target.0);
-        assert!(count > 0, "{} has no corpus: see CONTRIBUTING.md", target.0);
+        assert!(count > 0, "{} has no corpus: see docs/internals/testing.md#fuzzing", target.0);
     }
 }
 
