@@ -148,9 +148,6 @@ impl Parts {
         self.service_events.on_change(change);
         self.alerts.candidates.on_change(change);
         self.drain.on_host_changed(change.name);
-        if is_own && (change.is_of_host() || !change.changed.is_empty() || !change.removed.is_empty()) {
-            self.drain.on_own_change(clock.now);
-        }
         self.sites.on_change(change, self.service_events.is_ready(), clock.now);
         self.discovery.index.on_change(change, clock.unix_seconds);
         if is_own && change.changed.iter().any(|(old, _)| old.is_none()) {

@@ -58,7 +58,7 @@ fn drain_without_consumers_has_no_pause() {
 }
 
 #[test]
-fn configured_consumer_on_any_host_keeps_the_pause() {
+fn configured_consumer_on_any_host_pauses_a_drain_but_not_its_end() {
     for settings in [
         json!({"dns_addr": ["127.0.0.1:7353"]}),
         json!({"event_handlers": ["member-update=follow"]}),
@@ -68,7 +68,7 @@ fn configured_consumer_on_any_host_keeps_the_pause() {
         for at in [OTHER, DRAINED] {
             let mut cluster = hosts(at, settings.clone());
             assert!(drain_pauses(&mut cluster, false), "{settings} on {at}");
-            assert!(drain_pauses(&mut cluster, true), "{settings} on {at}");
+            assert!(!drain_pauses(&mut cluster, true), "{settings} on {at}");
         }
     }
 }
@@ -114,6 +114,16 @@ fn old_state_pauses_for_a_drain_but_not_for_its_end() {
         cluster.pass(seconds(10));
         assert_eq!(drain_pauses(&mut cluster, off), !off);
     }
+}
+
+#[test]
+fn returning_host_pauses_only_while_its_guard_starts() {
+    let duty = json!({"duties": [{"name": "db", "start": "start", "stop": "stop"}]});
+    let mut cluster = initialized(&[duty.clone(), duty, json!({})]);
+    assert!(!drain_pauses(&mut cluster, true));
+
+    assert!(drain_pauses(&mut cluster, false));
+    assert!(drain_pauses(&mut cluster, true));
 }
 
 #[test]

@@ -123,11 +123,12 @@ pub fn awaited_readers(progress: &[u8]) -> Option<String> {
 
 /// Encodes the [`PeerMessage::DrainProgress`] that confirms, and says whether nothing on the sender's host follows drains. Since 0.10.
 pub fn with_lacks_consumers(confirmation: &PeerMessage<'_>, lacks_consumers: bool) -> Box<[u8]> {
-    join(confirmation, lacks_consumers.then_some(&true))
+    join(confirmation, Some(&lacks_consumers))
 }
 
-pub fn lacks_consumers(confirmation: &[u8]) -> bool {
-    split(confirmation).and_then(|(_, mut parts)| parts.read()) == Some(true)
+/// `None` if the sender runs an earlier release.
+pub fn lacks_consumers(confirmation: &[u8]) -> Option<bool> {
+    split(confirmation).and_then(|(_, mut parts)| parts.read())
 }
 
 /// Encodes an answer to [`PeerMessage::ListDuties`].

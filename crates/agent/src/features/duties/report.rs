@@ -176,6 +176,11 @@ impl<'a> Report<'a> {
         self.0.supervisor.left()
     }
 
+    /// Whether the other hosts may not know yet that this host can run one of its duties.
+    pub(crate) fn has_new_guard(self, now: Instant) -> bool {
+        self.0.supervisor.has_new_guard(now)
+    }
+
     /// What this host knows as a voter, with the offers of hosts; `None` if it is no voter.
     pub(crate) fn as_voter(self, cx: &Cx<'_>) -> Option<(KnownLeases, Vec<(Text, Offer)>)> {
         Some((self.0.known(cx)?, self.0.offers.known(cx)))

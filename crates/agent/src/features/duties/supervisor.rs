@@ -32,6 +32,9 @@ use villein_rpc::response::LeaseRecord;
 /// of a second.
 const GUARD_LOOK: Duration = Duration::from_millis(250);
 
+/// Time that a new guard gets to connect, run its check, and become known to the other hosts as a standby.
+const GUARD_START: Duration = Duration::from_secs(1);
+
 /// Pause before a guard that has exited by itself is restarted. It is reset by a run that outlasts the longest pause.
 const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
 
@@ -144,6 +147,16 @@ impl Supervisor {
 
     pub(super) fn is_in_charge(&self) -> bool {
         self.is_in_charge
+    }
+
+    /// Whether a duty still lacks its guard, or has one that is younger than [`GUARD_START`].
+    pub(super) fn has_new_guard(&self, now: Instant) -> bool {
+        let mut wanted = self.duties.iter().filter(|duty| duty.is_offered && !duty.awaits_voters);
+        wanted.any(|duty| match duty.guard {
+            None | Some(Guard::Sought(_)) => true,
+            Some(Guard::Inherited { is_ending, .. }) => is_ending,
+            Some(Guard::Started { began, is_ending, .. }) => is_ending || now < began + GUARD_START,
+        })
     }
 
     /// Leaves all guards to the next agent, also one of the previous agent that connects only now.

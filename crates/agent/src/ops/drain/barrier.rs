@@ -32,9 +32,6 @@ use villein_rpc::response::Finding;
 /// Time for what follows unseen when all members have: nginx, whose reload returns early, and resolvers.
 const DRAIN_LAG: Duration = Duration::from_secs(1);
 
-/// Age from which a return to service needs no pause. Files follow a change within ten times their default `settle`.
-const RETURN_APPLIED: Duration = Duration::from_secs(10);
-
 /// Reasons for a pending drain that are reported to a client.
 const DRAIN_NAMED: usize = 20;
 
@@ -47,8 +44,6 @@ pub(crate) struct Barrier {
     inquiries: BTreeMap<Text, Inquiry>,
     /// Whether the store has been told that a client waits for the quorum.
     watches_margin: bool,
-    /// When this host or one of its instances last changed.
-    changed_at: Instant,
 }
 
 /// A client that waits.
@@ -82,8 +77,8 @@ struct Client {
 struct Pause {
     /// Whether something follows drains on any host, including this one.
     has_consumers: bool,
-    /// Whether this host has changed within [`RETURN_APPLIED`].
-    is_change_recent: bool,
+    /// Whether the others may not count on this host yet, although it is back in service.
+    is_host_returning: bool,
     /// Whether the store's leader has yet to say that the quorum holds without this host.
     awaits_margin: bool,
 }
@@ -128,10 +123,6 @@ impl Barrier {
 
     pub(crate) fn has_clients(&self) -> bool {
         !self.clients.is_empty()
-    }
-
-    pub(crate) fn on_own_change(&mut self, now: Instant) {
-        self.changed_at = now;
     }
 
     pub(crate) fn forget(&mut self, conn: Conn) {
@@ -222,7 +213,7 @@ impl Barrier {
         let margin = if self.watches_margin { features.store.report().margin(cx) } else { Margin::Holds };
         let pause = inquiry.is_within_lag(now).then(|| Pause {
             has_consumers: has_consumers || inquiry.roster.has_consumers(),
-            is_change_recent: now.since(self.changed_at) < RETURN_APPLIED,
+            is_host_returning: features.duties.report().has_new_guard(now) || inquiry.roster.has_outdated(),
             awaits_margin: features.store.report().awaits_margin(cx),
         });
         let own = |client: &Client| {
@@ -291,8 +282,13 @@ impl Client {
         if awaits_list || self.wants_quorum && pause.awaits_margin {
             return true;
         }
+        // A consumer that is late with a return loses no request, because the next drain has its own pause.
+        // But that drain is refused unless this host counts as a standby, and its instances as healthy.
+        if self.wants_in_service {
+            return self.service.is_empty() && pause.is_host_returning;
+        }
         // A drain always pauses for consumers, because a slow one may have applied an old drain only now.
-        pause.has_consumers && !self.has_more && (!self.wants_in_service || pause.is_change_recent)
+        pause.has_consumers && !self.has_more
     }
 
     /// When readers stop counting: early enough to succeed in time. `None` while this host has nothing new for them.

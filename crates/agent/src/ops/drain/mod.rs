@@ -6,7 +6,7 @@
 //! host, which calls each live member; [`responder`] is the side of the members. Both use [`Announcement`], because the host
 //! has files of its own as well.
 //!
-//! A consumer may still send a request after that, so the barrier ends with a pause unless no member has one.
+//! A consumer may still send a request after that, so a drain ends with a pause unless no member has one.
 //!
 //! Invariant: no member confirms before it has applied the change. Only clients are given up on, and then they are named.
 
@@ -85,11 +85,6 @@ impl DrainBarrier {
     /// Whether a client or another host waits for this agent.
     pub(crate) fn is_active(&self) -> bool {
         self.barrier.has_clients() || self.responder.has_questions()
-    }
-
-    /// Takes note that this host or one of its instances has changed.
-    pub(crate) fn on_own_change(&mut self, now: Instant) {
-        self.barrier.on_own_change(now);
     }
 
     pub(crate) fn on_disconnected(&mut self, conn: Conn) {

@@ -40,6 +40,8 @@ pub(super) struct Roster {
     called: BTreeMap<Text, Instant>,
     /// Whether a member has been counted as done without saying that it has no consumer.
     has_consumers: bool,
+    /// Whether a member of release 0.9 or earlier has confirmed. It does so before it has the list of a host that returns.
+    has_outdated: bool,
 }
 
 #[derive(Debug)]
@@ -67,6 +69,10 @@ enum Step {
 impl Roster {
     pub(super) fn has_consumers(&self) -> bool {
         self.has_consumers
+    }
+
+    pub(super) fn has_outdated(&self) -> bool {
+        self.has_outdated
     }
 
     /// Whether a member can confirm; `None` if it is not among those that are waited for.
@@ -194,8 +200,12 @@ impl Roster {
         let (step, why) = match progress(news) {
             Some(Some(blocker)) => (None, blocker),
             Some(None) => {
-                self.has_consumers |=
-                    !matches!(news, CallNews::Heard { body, .. } if trailer::lacks_consumers(body));
+                let lacks_consumers = match news {
+                    CallNews::Heard { body, .. } => trailer::lacks_consumers(body),
+                    CallNews::Lost(_) => None,
+                };
+                self.has_consumers |= lacks_consumers != Some(true);
+                self.has_outdated |= lacks_consumers.is_none();
                 (Some(Step::Applied), Blocker::Agent(String::new()))
             }
             None => (
@@ -280,16 +290,19 @@ mod tests {
             (Text::from("a"), StreamId::dialed(0), SocketAddr::from(([10, 0, 0, 2], 7946)));
         let confirmation = PeerMessage::DrainProgress(None);
         // The first is what release 0.9 sends.
-        for (body, expected) in
-            [(confirmation.encode(), true), (trailer::with_lacks_consumers(&confirmation, true), false)]
-        {
+        for (body, has_consumers, has_outdated) in [
+            (confirmation.encode(), true, true),
+            (trailer::with_lacks_consumers(&confirmation, false), true, false),
+            (trailer::with_lacks_consumers(&confirmation, true), false, false),
+        ] {
             let (mut test, mut roster) = (TestCx::new(config()), Roster::default());
             roster.add(name.clone(), to);
             roster.set_step(&name, Step::Calling, &mut test.cx());
             assert!(roster.on_calling(&name, &Reply::Calling { call }, &mut test.cx()));
 
             roster.on_call(call, &CallNews::Heard { from: to, body, is_sealed: false }, &mut test.cx());
-            assert_eq!((roster.blockers().count(), roster.has_consumers()), (0, expected));
+            assert_eq!((roster.blockers().count(), roster.has_consumers()), (0, has_consumers));
+            assert_eq!(roster.has_outdated(), has_outdated);
         }
     }
 
