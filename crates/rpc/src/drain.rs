@@ -48,7 +48,7 @@ records! {
         pub unasked: bool = "Unasked",
         /// Whether to wait until the quorum holds without this host.
         pub quorum: bool = "Quorum",
-        /// Whether another barrier follows, whose final pause covers this one too.
+        /// Whether another barrier follows, whose fixed waits cover this one too.
         pub has_more: bool = "More" unless false,
     }
 }

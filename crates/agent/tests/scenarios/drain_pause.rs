@@ -1,10 +1,11 @@
 //! The second that follows a drain or a leave: it is kept for every kind of consumer, and omitted without one.
 
-use crate::lab::cluster::Cluster;
+use crate::lab::cluster::{Cluster, config_of};
 use crate::lab::consul::Client;
 use crate::voters::{CLIENT, ask_on, cluster, initialized, kill, seconds};
 use serde_json::{Value, json};
 use villein_agent::io::Input;
+use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
 use villein_model::io::Signal;
 use villein_rpc::Request;
@@ -132,6 +133,20 @@ fn barrier_with_a_successor_leaves_the_pause_to_it() {
     perform(&mut cluster, &Request::Drain(Drain::default()));
     assert!(!pauses(&mut cluster, AwaitDrain { has_more: true, ..AwaitDrain::default() }));
     assert!(pauses(&mut cluster, AwaitDrain::default()));
+}
+
+#[test]
+fn barrier_with_a_successor_leaves_the_wait_for_serf_to_it() {
+    let mut cluster = cluster(&vec![json!({"encrypt_key": null}); 2]);
+    let serf = cluster.start(config_of("serf", 9), Snapshot::default());
+    cluster.join(serf, OTHER);
+    cluster.pass(seconds(5));
+
+    perform(&mut cluster, &Request::Drain(Drain::default()));
+    assert!(!pauses(&mut cluster, AwaitDrain { has_more: true, ..AwaitDrain::default() }));
+    let began = cluster.now;
+    pauses(&mut cluster, AwaitDrain::default());
+    assert!(cluster.now.since(began) >= seconds(3));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Makes the changes of several orders, and only then waits for the members, so that load balancers apply them together.
 //!
 //! A barrier waits until the files of one service have the host's whole list. So the drains of a service share one. The end of a
-//! drain needs its own, because it also waits for the checks of its target. Only the last barrier ends with the pause for consumers:
-//! they have all changes by then, and if it fails, so does the command.
+//! drain needs its own, because it also waits for the checks of its target. Only the last barrier waits for consumers, and for
+//! members that cannot confirm: they have all changes by then, and if it fails, so does the command.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -76,7 +76,7 @@ impl<'a> Batch<'a> {
                     wait(client, drain, AwaitDrain { has_more: Some(at) != last, ..barrier })?
                 };
             if let Some(service) = service {
-                by_service.insert(service, (without_warnings(&outcome), waited));
+                by_service.insert(service, (outcome.clone(), waited));
             }
             batch.ended.push(Ended { order, change, outcome, waited });
         }
@@ -142,17 +142,6 @@ fn drained_service(order: &Order, catalog: &Catalog) -> Option<ServiceName> {
 /// The place of the last order that does not share the barrier of an earlier one, given the [`drained_service`] of each.
 fn last_barrier(services: &[Option<ServiceName>]) -> Option<usize> {
     (0..services.len()).rfind(|&at| services[at].is_none() || !services[..at].contains(&services[at]))
-}
-
-/// The outcome for the further orders of a barrier, so that its unasked members are named once.
-fn without_warnings(outcome: &drain::Outcome) -> drain::Outcome {
-    let mut outcome = outcome.clone();
-    if let drain::Outcome::Confirmed { passed_over, left, unsupported, .. } = &mut outcome {
-        passed_over.clear();
-        left.clear();
-        unsupported.clear();
-    }
-    outcome
 }
 
 /// The beginning of an error about an order.

@@ -134,6 +134,10 @@ pub fn drain_all<T>(
     let catalog = (agent.has_external_target.then(|| Catalog::of_own_services(client)).transpose())
         .map_err(failed("Error checking the other hosts that declare the backend"))?;
 
+    for warning in unasked_warnings(ended.iter().filter(|one| !one.order.off).map(|one| &one.outcome)) {
+        warn(&warning);
+    }
+
     let mut unconfirmed = Vec::new();
     for one in ended {
         let others = catalog.as_ref().map_or_default(|catalog| other_declarations(one.order, catalog));
@@ -181,10 +185,7 @@ fn report(
     let remaining = agent.remaining_of(order);
 
     match outcome {
-        drain::Outcome::Confirmed { passed_over, left, unsupported, late, needs_vote } => {
-            if !is_off {
-                warn_of_unasked(&passed_over, &left, &unsupported);
-            }
+        drain::Outcome::Confirmed { late, needs_vote, .. } => {
             if let Some(warning) = needs_vote {
                 warn(&format!("Warning: {}", escape::line(&warning)));
             }
@@ -256,19 +257,30 @@ pub fn how_to_end(drain: &Target) -> (String, String) {
     (described(drain).unwrap_or_else(|| "this host".to_owned()), format!("villein drain -off{flag}"))
 }
 
-/// Names every member that the barrier has not asked.
-fn warn_of_unasked(failed: &[Text], left: &[Text], unsupported: &[Text]) {
-    for (members, heading) in [
-        (failed, "Warning: not confirmed by failed members"),
-        (left, "Note: not confirmed by members that have left"),
-        (unsupported, "Note: not confirmed by members that run Serf, an old Villein or no agent"),
-    ] {
-        let mut names: Vec<_> = members.iter().map(|name| escape::line(name)).collect();
-        names.sort();
-        if !names.is_empty() {
-            warn(&format!("{heading}: {}. A load balancer there may still send traffic.", names.join(", ")));
+/// Messages that name, once, every member that the barrier of a confirmed drain has not asked.
+fn unasked_warnings<'a>(outcomes: impl Iterator<Item = &'a drain::Outcome>) -> Vec<String> {
+    let (mut all_failed, mut all_left, mut all_unsupported) =
+        (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    for outcome in outcomes {
+        if let drain::Outcome::Confirmed { passed_over, left, unsupported, .. } = outcome {
+            all_failed.extend(passed_over.iter().map(|name| escape::line(name)));
+            all_left.extend(left.iter().map(|name| escape::line(name)));
+            all_unsupported.extend(unsupported.iter().map(|name| escape::line(name)));
         }
     }
+
+    let mut warnings = Vec::new();
+    for (names, heading) in [
+        (all_failed, "Warning: not confirmed by failed members"),
+        (all_left, "Note: not confirmed by members that have left"),
+        (all_unsupported, "Note: not confirmed by members that run Serf, an old Villein or no agent"),
+    ] {
+        if !names.is_empty() {
+            let names = Vec::from_iter(names).join(", ");
+            warnings.push(format!("{heading}: {names}. A load balancer there may still send traffic."));
+        }
+    }
+    warnings
 }
 
 /// What an order has done on the agent's host, as the beginning of a sentence.
@@ -293,4 +305,25 @@ fn subject(target: &Target, host: &str) -> String {
 /// The targets by the IDs that the catalog has.
 pub fn as_listed(targets: &[Target], catalog: &Catalog) -> Vec<Target> {
     targets.iter().map(|target| target.as_listed(&catalog.stats)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unasked_members_of_several_barriers_are_named_once() {
+        let confirmed = |names: &[&str]| drain::Outcome::Confirmed {
+            passed_over: Vec::new(),
+            left: Vec::new(),
+            unsupported: names.iter().map(|&name| name.into()).collect(),
+            late: Vec::new(),
+            needs_vote: None,
+        };
+        assert_eq!(
+            unasked_warnings([confirmed(&["b"]), confirmed(&["b", "a"])].iter()),
+            ["Note: not confirmed by members that run Serf, an old Villein or no agent: a, b. \
+              A load balancer there may still send traffic."]
+        );
+    }
 }

@@ -66,7 +66,7 @@ struct Client {
     wants_duties: bool,
     /// Whether it also waits until the quorum holds without this host.
     wants_quorum: bool,
-    /// Whether it leaves the pause for consumers to its next barrier.
+    /// Whether it leaves the pause for consumers, and the time for members that cannot confirm, to its next barrier.
     has_more: bool,
     /// The version of this host's list with which its wish came true. Later changes of other instances do not delay it.
     version: Option<u64>,
@@ -207,7 +207,10 @@ impl Barrier {
             .values_mut()
             .filter(|client| client.service == *service && client.waits == is_awaited);
         let patience = clients.filter_map(|client| client.patience(consumers.features, now)).min();
-        let blockers = inquiry.blockers(patience.is_none_or(|until| now < until), consumers, cx);
+        let awaits_readers = patience.is_none_or(|until| now < until);
+        let awaits_unsupported =
+            self.clients.values().any(|client| client.service == *service && !client.has_more);
+        let blockers = inquiry.blockers(awaits_readers, awaits_unsupported, consumers, cx);
         inquiry.next = inquiry.next_poll(patience, now);
         let features = &*consumers.features;
         let margin = if self.watches_margin { features.store.report().margin(cx) } else { Margin::Holds };
@@ -233,19 +236,8 @@ impl Barrier {
         for (client, wanted) in self.clients.extract_if(.., is_over) {
             let mut left = blockers.clone();
             left.extend(own(&wanted).into_iter().map(|why| (Text::from(cx.node.name()), why)));
-            let note = |late| Finding { weight: "note".into(), ..finding(late) };
-            let notes = inquiry.late_readers().filter(|_| wanted.wants_notes).map(note);
-            let mut left: Vec<_> = left.into_iter().map(finding).chain(notes).take(DRAIN_NAMED).collect();
-            if wanted.wants_unasked {
-                left.extend(inquiry.unasked(cx));
-            }
-            if wanted.wants_quorum && margin == Margin::Needed {
-                left.push(Finding {
-                    weight: NEEDS_VOTE.into(),
-                    ..finding((cx.node.name().into(), store::margin_warning(cx)))
-                });
-            }
-            cx.respond(client, Response::Body(Body::Findings(left)));
+            let reply = inquiry.reply(&wanted, left, margin, cx);
+            cx.respond(client, Response::Body(Body::Findings(reply)));
         }
     }
 
@@ -358,6 +350,7 @@ impl Inquiry {
     fn blockers(
         &mut self,
         awaits_readers: bool,
+        awaits_unsupported: bool,
         consumers: &mut Consumers<'_>,
         cx: &mut Cx<'_>,
     ) -> Vec<(Text, String)> {
@@ -368,7 +361,10 @@ impl Inquiry {
             self.give_up_on_readers(&mut own, cx);
         }
         self.call(cx);
-        let mut behind: Vec<(Text, String)> = self.roster.blockers().take(DRAIN_NAMED).collect();
+        let is_awaited =
+            |(name, _): &(Text, String)| awaits_unsupported || self.roster.can_confirm(name) == Some(true);
+        let mut behind: Vec<(Text, String)> =
+            self.roster.blockers().filter(is_awaited).take(DRAIN_NAMED).collect();
 
         // The files of an isolated host count as held even when they have its own change, so only the cause is named.
         let is_isolated = cx.stale.is_some_and(|reason| reason != StaleReason::AwaitingMembers);
@@ -377,6 +373,23 @@ impl Inquiry {
         behind.extend(reasons.map(|why| (self.announcement.node.clone(), why)));
         self.applied_at = behind.is_empty().then(|| self.applied_at.unwrap_or(now));
         behind
+    }
+
+    /// What a client is told at the end: the blockers that are left, and the notes that it wants.
+    fn reply(&self, client: &Client, left: Vec<(Text, String)>, margin: Margin, cx: &Cx<'_>) -> Vec<Finding> {
+        let note = |late| Finding { weight: "note".into(), ..finding(late) };
+        let notes = self.late_readers().filter(|_| client.wants_notes).map(note);
+        let mut reply: Vec<_> = left.into_iter().map(finding).chain(notes).take(DRAIN_NAMED).collect();
+        if client.wants_unasked {
+            reply.extend(self.unasked(cx));
+        }
+        if client.wants_quorum && margin == Margin::Needed {
+            reply.push(Finding {
+                weight: NEEDS_VOTE.into(),
+                ..finding((cx.node.name().into(), store::margin_warning(cx)))
+            });
+        }
+        reply
     }
 
     /// Whether all have followed, but so recently that their consumers may not have.
