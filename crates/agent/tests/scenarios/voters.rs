@@ -167,6 +167,14 @@ fn static_voter_without_its_files_shows_its_wait_for_a_stop_time() {
 }
 
 #[test]
+fn init_continues_as_soon_as_all_members_have_answered() {
+    let mut cluster = cluster(&[json!({}), json!({}), json!({})]);
+    let began = cluster.now;
+    assert!(change(&mut cluster, 0, "init", &[]).expect("it is accepted").is_done);
+    assert!(cluster.now.since(began) < Duration::from_millis(250), "{:?}", cluster.now.since(began));
+}
+
+#[test]
 fn init_without_a_snapshot_names_the_flag() {
     let mut cluster = Cluster::default();
     let at = start(&mut cluster, 1, &json!({"snapshot_path": null, "encrypt_key": null}), None);

@@ -269,11 +269,17 @@ impl Link {
             Stage::Describing { agents, .. } if pending.until <= cx.now => {
                 return Err(Outcome::Leaderless(std::mem::take(agents)));
             }
-            // A drain waits for this, so it ends without the pause after a round.
-            Stage::Collecting { purpose: Purpose::Survey, reports, round: 1.., .. }
-                if Purpose::Survey.open_hosts(reports, &self.config.name).is_empty() =>
-            {
-                return Err(Outcome::Surveyed(Inventory::of(reports)));
+            // An operator waits for these, so they go on without the pause after a round.
+            Stage::Collecting {
+                purpose: purpose @ (Purpose::Init | Purpose::Survey),
+                reports,
+                round: 1..,
+                ..
+            } if purpose.open_hosts(reports, &self.config.name).is_empty() => {
+                pending.stage = self.conclude(purpose, reports, cx)?;
+                pending.until = cx.now + FOUND;
+                pending.send_at = cx.now;
+                return self.advance_command(number, pending, cx);
             }
             _ if pending.until <= cx.now => return Err(Outcome::TimedOut),
             _ if pending.send_at > cx.now => return Ok(()),
