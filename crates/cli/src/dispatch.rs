@@ -373,7 +373,9 @@ impl Shell {
             Invocation::Query(args) => {
                 commands::query::run(&args, self.persona(), Terminal::of_output(), out)
             }
-            Invocation::Reachability(args) => commands::reachability::run(&args, Terminal::of_output(), out),
+            Invocation::Reachability(args) => {
+                commands::reachability::run(&args, self.persona(), Terminal::of_output(), out)
+            }
             Invocation::Register(args) => commands::register::register(&args, out),
             Invocation::Reload(args) => commands::reload::run(&args, out),
             Invocation::Render(args) => commands::render::run(&args, out),

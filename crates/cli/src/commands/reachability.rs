@@ -16,12 +16,16 @@ use villein_rpc::response::{Member, QueryAnswer};
 use super::{ask, print_line, shown};
 use crate::args::ReachabilityArgs;
 use crate::interrupt::end_on_interrupt;
+use crate::persona::Persona;
 use crate::terminal::Terminal;
 
 /// Time to wait for further answers after every live member has acknowledged: some rounds of gossip. Such answers come
 /// from nodes with the name of another member, and from nodes that are alive but listed as failed. If the members
 /// themselves took longer than this, the wait is as long as they took.
 const GRACE: Duration = Duration::from_millis(500);
+
+/// The same if all members are listed as alive. Only a node that this agent has yet to hear of can then add an answer.
+const SHORT_GRACE: Duration = Duration::from_millis(25);
 
 const DUPLICATES: &str =
     "Duplicate responses means there is a misconfiguration. Verify that node names are unique.";
@@ -34,13 +38,19 @@ Troubleshooting tips:
 * Check that no node is behind address translation
 * Check cables, switches and routes";
 
-pub(crate) fn run(args: &ReachabilityArgs, terminal: Option<Terminal>, out: &mut impl Write) -> Outcome {
+pub(crate) fn run(
+    args: &ReachabilityArgs,
+    persona: Persona,
+    terminal: Option<Terminal>,
+    out: &mut impl Write,
+) -> Outcome {
     let mut client = connect_as_serf(&args.rpc)?;
     let members = client.members().map_err(failed("Error getting members"))?;
     let is_live = |member: &&Member| member.status == "alive";
     let live: BTreeSet<&Text> = members.iter().filter(is_live).map(|member| &member.name).collect();
     writeln!(out, "Total members: {}, live members: {}", members.len(), live.len())?;
     end_on_interrupt(1, b"Test interrupted\n")?;
+    let grace = grace(persona, members.len() > live.len());
 
     let ping = Query { name: Text::from("_serf_ping"), request_ack: true, ..Query::default() };
     let begin = Instant::now();
@@ -64,7 +74,7 @@ pub(crate) fn run(args: &ReachabilityArgs, terminal: Option<Terminal>, out: &mut
         missing.remove(&from);
         acked.insert(from);
         if missing.is_empty() {
-            let end = *end.get_or_insert(last + last.max(GRACE));
+            let end = *end.get_or_insert(last + last.max(grace));
             answers.set_timeout(Some(end.saturating_sub(begin.elapsed())));
         }
     }
@@ -77,6 +87,10 @@ pub(crate) fn run(args: &ReachabilityArgs, terminal: Option<Terminal>, out: &mut
     }
     let reached = verdict((&live, &acked.iter().collect()), terminal, out)?;
     if reached && !duplicated { Ok(()) } else { Err(Failure::AlreadyReported) }
+}
+
+fn grace(persona: Persona, has_absent_members: bool) -> Duration {
+    if persona == Persona::Serf || has_absent_members { GRACE } else { SHORT_GRACE }
 }
 
 /// Prints the names that are missing or unexpected. Returns true when exactly the live members have acknowledged.
@@ -159,7 +173,7 @@ mod tests {
             };
             let hung_up = thread::scope(|scope| {
                 let agent = scope.spawn(|| agent(&listener, &["a", "b"], acks));
-                let outcome = run(&args, None, &mut out);
+                let outcome = run(&args, Persona::Serf, None, &mut out);
                 assert_eq!(outcome.is_ok(), acks.len() == 2);
                 agent.join().expect("the agent does not panic")
             });
@@ -167,6 +181,13 @@ mod tests {
             let out = String::from_utf8(out).expect("names are text here");
             assert!(out.contains(expected), "{out}");
         }
+    }
+
+    #[test]
+    fn grace_is_short_only_if_no_member_may_be_wrongly_absent() {
+        assert_eq!(grace(Persona::Villein, false), SHORT_GRACE);
+        assert_eq!(grace(Persona::Villein, true), GRACE);
+        assert_eq!(grace(Persona::Serf, false), GRACE);
     }
 
     #[test]
