@@ -23,6 +23,7 @@ mod handlers;
 mod hosts_file;
 mod http;
 mod https_targets;
+mod jobs;
 mod keyless;
 mod kv;
 mod kv_clients;

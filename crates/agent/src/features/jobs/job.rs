@@ -293,7 +293,9 @@ impl Job {
         let plan = local.plan(&own, cx.clock)?;
 
         if takes_runs && self.runs.is_empty() && record.is_due(plan, today) {
-            self.launcher.advance(&local.rule, rng, cx);
+            // An operator waits for a requested run. Scheduled runs stay spread over the hosts.
+            let goes_first = record.is_requested(today) && record.keeper.as_ref() == Some(&own);
+            self.launcher.advance(&local.rule, goes_first, rng, cx);
             return None;
         }
         self.launcher.reset();

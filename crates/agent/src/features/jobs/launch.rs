@@ -46,13 +46,17 @@ impl Launcher {
         self.attempts = 0;
     }
 
-    /// Starts a guard for a job that is due, or waits for the time to do so.
-    pub(super) fn advance(&mut self, rule: &JobRule, rng: &mut Rng, cx: &mut Cx<'_>) {
+    /// Starts a guard for a job that is due, or waits for the time to do so. `goes_first` omits the first random wait, and
+    /// must be set on one host at most.
+    pub(super) fn advance(&mut self, rule: &JobRule, goes_first: bool, rng: &mut Rng, cx: &mut Cx<'_>) {
         if self.child.is_some() {
             return;
         }
 
         let start_at = *self.start_at.get_or_insert_with(|| {
+            if goes_first && self.attempts == 0 {
+                return cx.clock.now;
+            }
             let pause = self.attempts.checked_sub(1).map_or(Duration::ZERO, |failures| RETRY.nth(failures));
             let spread = SPREAD_PER_MEMBER.saturating_mul(cx.node.stats().members.max(1) as u32);
             cx.clock.now + pause + rng.duration_below(spread.min(LONGEST_SPREAD))
