@@ -26,7 +26,7 @@ fn blocks() -> Vec<(String, String, String)> {
     let guides = ["guides", "getting-started"]
         .into_iter()
         .flat_map(|dir| fs::read_dir(docs.join(dir)).expect("it exists"));
-    let references = ["templates.md", "duties.md", "static-voters.md", "services.md", "compose.md"]
+    let references = ["templates.md", "duties.md", "services.md", "compose.md"]
         .map(|page| docs.join("reference").join(page));
     let mut all = Vec::new();
     for page in guides.flatten().map(|entry| entry.path()).chain(references) {

@@ -16,7 +16,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-const GUIDE: &str = include_str!("../../../../../../docs/guides/cloud-address.md");
+const GUIDE: &str = include_str!("../../../../../../docs/guides/floating-address.md");
 const DIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dist");
 
 fn write_settings(dir: &TempDir, kind: &str, server: u8, provider: &Provider) {
@@ -75,11 +75,8 @@ fn lone_server(kind: &str) -> (Provider, TempDir) {
 
 /// The guide's duty for the host with this directory, whose service works unless the file `down` exists.
 fn duty(dir: &TempDir, has_quorum: bool) -> Value {
-    let block = GUIDE
-        .split("```json\n")
-        .nth(1)
-        .and_then(|rest| rest.split("```").next())
-        .expect("the guide has the duty");
+    let mut blocks = GUIDE.split("```json\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let block = blocks.find(|block| block.contains("cloud-address")).expect("the guide has the duty");
     let mut text = block.replace(
         "curl -fsS -m 2 -o /dev/null http://127.0.0.1/",
         &format!("test ! -e {}", dir.path("down").display()),

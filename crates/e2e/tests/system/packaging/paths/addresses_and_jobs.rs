@@ -21,7 +21,8 @@ fn withdraw(cluster: &Cluster, duty: &str) {
 }
 
 pub(super) fn float_address(cluster: &Cluster) {
-    let (site, mut guide) = (&cluster.site, cluster.guide("guides/floating-address.md"));
+    let (site, mut guide) =
+        (&cluster.site, cluster.guide("guides/floating-address.md ## In your own network"));
     let [file] = guide.blocks("json");
     offer(cluster, "address", |host| {
         site.on(host, &format!("mkdir /www && echo {host} >/www/index.html"));
@@ -47,7 +48,7 @@ pub(super) fn float_address(cluster: &Cluster) {
 }
 
 pub(super) fn run_singleton(cluster: &Cluster) {
-    let (site, mut guide) = (&cluster.site, cluster.guide("guides/singleton-service.md"));
+    let (site, mut guide) = (&cluster.site, cluster.guide("guides/failover.md ## Run a service on one host"));
     // The first command changes the directory for the others.
     let mut set_up = guide.next("cd ");
     for expected in ["cp ", "install ", "villein reload"] {
@@ -86,7 +87,7 @@ pub(super) fn run_singleton(cluster: &Cluster) {
 }
 
 pub(super) fn lock(cluster: &Cluster) {
-    let (site, mut guide) = (&cluster.site, cluster.guide("guides/locks.md"));
+    let (site, mut guide) = (&cluster.site, cluster.guide("guides/failover.md ## Distributed locks"));
     cluster.install_program("web1", BACKUP, "#!/bin/sh\necho backup \"$@\"\nexit 3\n");
     assert_eq!(cluster.type_on("web1", &guide.next(BACKUP), 3), "backup --all\n");
 
