@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::Command;
 use std::{fs, thread};
 
-const GUIDE: &str = include_str!("../../../../../docs/guides/traefik.md");
+const GUIDE: &str = include_str!("../../../../../docs/guides/containers.md");
 
 #[derive(Clone, Copy)]
 pub(super) enum Mode {

@@ -12,7 +12,7 @@ pub(crate) fn has_status(name: &str, status: &str) -> String {
     format!("villein members -status={status} | grep '^{name} '")
 }
 
-const GUIDE: &str = include_str!("../../../../../docs/guides/rolling-deployment.md");
+const GUIDE: &str = include_str!("../../../../../docs/guides/load-balancers.md");
 
 /// Settings of all hosts, in addition to the package's. Each host records the member events that it receives.
 const CLUSTER: &str = r#"{"retry_join": ["FIRST"], "retry_interval": "1s", "encrypt_key": "MDEyMzQ1Njc4OWFiY2RlZg==",

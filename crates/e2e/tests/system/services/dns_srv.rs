@@ -1,4 +1,4 @@
-//! HAProxy and Caddy follow a service by its SRV records, with the configurations of their guides.
+//! HAProxy and Caddy follow a service by its SRV records, with the configurations of the guide.
 
 use crate::harness::namespaces::{GUESTS, Hosts, can_create_namespaces};
 use crate::harness::{available, exists};
@@ -114,7 +114,7 @@ fn haproxy_fills_a_server_template() {
         return;
     }
     let mut site = Site::new("srv-haproxy");
-    let file = site.configuration("haproxy-dns.md", "server-template");
+    let file = site.configuration("load-balancers.md", "server-template");
     let _haproxy = site.start(site.command("host", "haproxy").args(["-db", "-f", &file]));
     site.is_followed();
 }
@@ -126,7 +126,7 @@ fn caddy_has_dynamic_upstreams() {
     let is_here = available("conda-forge's caddy (in the directory VILLEIN_CONDA)", caddy.is_some());
     let Some(caddy) = caddy.filter(|_| is_here && can_serve()) else { return };
     let mut site = Site::new("srv-caddy");
-    let file = site.configuration("caddy.md", "dynamic srv");
+    let file = site.configuration("load-balancers.md", "dynamic srv");
     let mut command = site.command("host", &caddy);
     command.args(["run", "--adapter=caddyfile", "--config", &file]);
     command.envs(["HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME"].map(|name| (name, site.dir.root())));

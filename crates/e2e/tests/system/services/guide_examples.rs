@@ -26,7 +26,7 @@ fn blocks() -> Vec<(String, String, String)> {
     let guides = ["guides", "getting-started"]
         .into_iter()
         .flat_map(|dir| fs::read_dir(docs.join(dir)).expect("it exists"));
-    let references = ["templates.md", "duties.md", "services.md", "compose.md"]
+    let references = ["templates.md", "duties.md", "services.md", "containers.md"]
         .map(|page| docs.join("reference").join(page));
     let mut all = Vec::new();
     for page in guides.flatten().map(|entry| entry.path()).chain(references) {
@@ -98,7 +98,7 @@ fn reader(host: &Host, page: &str, language: &str, body: &str) -> Option<(String
         // Its remarks on files and programs that this machine lacks are no errors.
         (_, "json") => (body.replace("AAAAI...", PUBLIC_KEY).replace('…', ENCRYPTION_KEY), VILLEIN),
         // The tests of these guides run their files.
-        ("compose" | "compose-agent" | "traefik" | "tls" | "postgresql", "yaml")
+        ("compose" | "containers" | "tls" | "postgresql", "yaml")
         | (_, "console" | "sh" | "text" | "diff" | "ini" | "rust" | "toml") => return None,
         _ => panic!("nothing reads the {language} block in {page}"),
     })

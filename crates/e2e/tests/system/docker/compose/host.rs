@@ -11,11 +11,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
 
-pub(super) const GUIDE: &str = concat!(
-    include_str!("../../../../../../docs/guides/compose.md"),
-    include_str!("../../../../../../docs/guides/compose-agent.md"),
-    include_str!("../../../../../../docs/reference/compose.md"),
-);
+pub(super) const GUIDE: &str = include_str!("../../../../../../docs/guides/compose.md");
 
 const FILES: [(&str, &str); 3] = [
     ("srv/shop/compose.yaml", include_str!("../../../../../dist/examples/compose/compose.yaml")),

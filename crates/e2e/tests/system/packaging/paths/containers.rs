@@ -1,4 +1,4 @@
-//! The guides to containers and Traefik, on one host with a Docker daemon of its own. `docker/compose` runs the guide to Compose.
+//! The guide to containers and Traefik, on one host with a Docker daemon of its own. `docker/compose` runs the guide to Compose.
 
 use super::guide::Guide;
 use crate::consul::conda;
@@ -17,7 +17,7 @@ fn follow(console: &mut Console, step: &Step) -> String {
 }
 
 fn announce_and_replace(console: &mut Console) {
-    let mut guide = Guide::open("guides/containers.md", &[]);
+    let mut guide = Guide::open("guides/containers.md ## Announce a container", &[]);
     follow(console, &guide.next("docker.json"));
     follow(console, &guide.next("docker run"));
     console.await_success("villein services -state=healthy web | grep shop-1");
@@ -26,7 +26,9 @@ fn announce_and_replace(console: &mut Console) {
     let (_, port) = console.execute("docker port shop-1 80 | cut -d: -f2");
     let (_, printed) = console.execute(&listing.command);
     assert!(listing.allows(&printed.replace(port.trim(), "32768")), "{printed}");
+    guide.finish();
 
+    let mut guide = Guide::open("guides/containers.md ## Rolling replacement", &[]);
     follow(console, &guide.next("/replace "));
     console.paste("$ docker ps --all --format='{{.Names}} {{.Image}}'\nshop-2 shop:1.5");
     console.run("villein services -state=healthy web | grep shop-2 && docker rm --force shop-2");
@@ -34,7 +36,7 @@ fn announce_and_replace(console: &mut Console) {
 }
 
 fn route_with_traefik(console: &mut Console) {
-    let mut guide = Guide::open("guides/traefik.md", &[]);
+    let mut guide = Guide::open("guides/containers.md ## Traefik", &[]);
     follow(console, &guide.next("consul_addr"));
     follow(console, &guide.next("systemctl restart"));
     let paths = ["/etc/traefik/traefik", "/etc/traefik/tls"].map(|start| guide.span(start));

@@ -18,7 +18,8 @@ pub(super) fn list_hosts(cluster: &Cluster) {
 }
 
 pub(super) fn declare_service(cluster: &Cluster) {
-    let (site, mut guide) = (&cluster.site, cluster.guide("guides/service-discovery.md"));
+    let (site, mut guide) =
+        (&cluster.site, cluster.guide("guides/service-discovery.md ## Declare the service"));
     let [file] = guide.blocks("json");
     for host in WEB {
         site.on(host, "mkdir /shop && touch /shop/health && echo shop >/shop/index.html");
@@ -37,21 +38,24 @@ pub(super) fn declare_service(cluster: &Cluster) {
 
 pub(super) fn balance(cluster: &Cluster) {
     const TEMPLATE: &str = "/etc/villein/haproxy.cfg.j2";
-    let (site, mut guide) = (&cluster.site, cluster.guide("guides/load-balancers.md"));
+    let (site, mut guide) = (&cluster.site, cluster.guide("guides/load-balancers.md ## HAProxy"));
     site.on(LB, &installation("haproxy"));
     let previous = site.on(LB, "cat /etc/haproxy/haproxy.cfg");
     cluster.follow(&guide.next("cp "));
     cluster.follow(&guide.next("villein reload"));
     assert_eq!(site.on(LB, &format!("cat /etc/haproxy/{}", guide.span(".haproxy.cfg"))), previous);
 
-    let ([entry, site_check], [template]) = (guide.blocks("json"), guide.blocks("jinja"));
+    let ([entry], [template]) = (guide.blocks("json"), guide.blocks("jinja"));
     let parse = |text: &str| serde_json::from_str::<Value>(text).expect("it is JSON");
     assert_eq!(parse(&site.on(LB, "grep -v '^ *//' /etc/villein/haproxy.json")), parse(&entry));
     assert!(site.on(LB, &format!("cat {TEMPLATE}")).contains(&template));
     cluster.follow(&guide.next("grep "));
     let serves = format!("{} | grep -x shop", guide.span("curl "));
     site.until(LB, &serves);
+    guide.finish();
 
+    let guide = cluster.guide("guides/load-balancers.md ## Check the site");
+    let [site_check] = guide.blocks("json");
     let path = guide.span("/etc/villein/site");
     cluster.configure(
         "web1",
@@ -65,7 +69,9 @@ pub(super) fn balance(cluster: &Cluster) {
     site.on(LB, "systemctl start haproxy");
     site.until("web2", &answers);
     site.on("web1", &format!("rm {path} && villein reload"));
+    guide.finish();
 
+    let mut guide = cluster.guide("guides/load-balancers.md ## If the configuration is rejected");
     site.host(LB).put(TEMPLATE, &template.replace("roundrobin", "roundrobbin"));
     let complaint = cluster.type_on(LB, &guide.next("-dry-run"), 1);
     assert!(complaint.contains("[ALERT]") && complaint.contains("balance only supports"), "{complaint}");
@@ -81,9 +87,9 @@ pub(super) fn balance(cluster: &Cluster) {
 }
 
 pub(super) fn deploy(cluster: &Cluster) {
-    let (site, mut guide) = (&cluster.site, cluster.guide("guides/rolling-deployment.md"));
-    let [deployment, allow, reload] =
-        ["villein exec", "exec.json", "villein reload"].map(|it| guide.next(it));
+    let (site, mut guide) = (&cluster.site, cluster.guide("guides/load-balancers.md ## Rolling deployment"));
+    let [allow, reload, deployment] =
+        ["exec.json", "villein reload", "villein exec"].map(|it| guide.next(it));
     let [deploy] = guide.blocks("sh");
     for host in WEB {
         // The hosts have no repository. The application's page shows what was to be installed.
@@ -104,7 +110,7 @@ pub(super) fn deploy(cluster: &Cluster) {
 }
 
 pub(super) fn resolve(cluster: &Cluster) {
-    let (site, mut guide) = (&cluster.site, cluster.guide("guides/dns.md"));
+    let (site, mut guide) = (&cluster.site, cluster.guide("guides/service-discovery.md ## Find it with DNS"));
     cluster.follow(&guide.next("dns_addr"));
     cluster.follow(&guide.next("systemctl restart"));
     let lookup = guide.next("dig ");
