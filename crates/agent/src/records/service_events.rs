@@ -206,7 +206,8 @@ impl Update {
             events.iter().any(|(gone, _)| gone.addr() == one.addr() && gone.service() == one.service())
                 && !change.events().any(|event| event.is_at(*one))
         };
-        let repeated: Vec<_> = self.now.iter().flat_map(|host| host.instances()).filter(is_hit).collect();
+        let present = self.now.iter().flat_map(|host| host.instances()).take_while(|_| !events.is_empty());
+        let repeated: Vec<_> = present.filter(is_hit).collect();
         events.extend(change.events().chain(repeated).map(|event| (event, Audience::All)));
         events
     }

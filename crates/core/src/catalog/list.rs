@@ -127,12 +127,12 @@ impl Sub for Size {
     }
 }
 
-/// The instances of one host.
+/// The instances of one host. Clones share them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct List {
     hash: Hash,
     bytes: usize,
-    instances: Box<[Instance]>,
+    instances: Arc<[Instance]>,
 }
 
 /// Identifies the contents of a list. An array, because postcard would spend ten bytes on a random integer.
@@ -170,6 +170,20 @@ impl List {
         Size { instances: self.instances.len(), bytes: self.bytes }
     }
 
+    /// The instances that `other` lacks, or has with any difference.
+    pub fn beyond<'a>(&'a self, other: Option<&'a List>) -> impl Iterator<Item = &'a Instance> {
+        // Both lists are sorted, so one pass over them is enough.
+        let mut others = other.map_or_default(List::instances).iter().peekable();
+        self.instances.iter().filter(move |&one| {
+            while let Some(other) = others.next_if(|other| other.id <= one.id) {
+                if other == one {
+                    return false;
+                }
+            }
+            true
+        })
+    }
+
     pub(super) fn hash(&self) -> Hash {
         self.hash
     }
@@ -187,13 +201,12 @@ impl List {
 
     /// The changes that turn this list into `new`.
     pub(super) fn diff(&self, new: &List) -> Vec<Change> {
-        let removed = self.instances.iter().filter(|old| new.get(&old.id).is_none());
-        let changed = new.instances.iter().filter_map(|instance| match self.get(&instance.id) {
-            Some(old) if old == instance => None,
+        let removed = self.beyond(Some(new)).filter(|old| new.get(&old.id).is_none());
+        let changed = new.beyond(Some(self)).map(|instance| match self.get(&instance.id) {
             Some(old) if Instance { state: instance.state, ..old.clone() } == *instance => {
-                Some(Change::State(instance.id.clone(), instance.state))
+                Change::State(instance.id.clone(), instance.state)
             }
-            _ => Some(Change::Put(instance.clone())),
+            _ => Change::Put(instance.clone()),
         });
         removed.map(|old| Change::Remove(old.id.clone())).chain(changed).collect()
     }
@@ -221,7 +234,7 @@ impl Default for List {
 
 impl Serialize for List {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.instances.serialize(serializer)
+        self.instances().serialize(serializer)
     }
 }
 
@@ -242,7 +255,7 @@ pub(super) struct Pool {
 impl Pool {
     /// Makes a list use the copies that are here already.
     pub(super) fn share(&mut self, list: &mut List) {
-        for Instance { definition, .. } in &mut list.instances {
+        for Instance { definition, .. } in Arc::make_mut(&mut list.instances) {
             match self.definitions.get(definition) {
                 Some(known) => *definition = known.clone(),
                 None => drop(self.definitions.insert(definition.clone())),

@@ -26,8 +26,9 @@ pub struct Change<'a> {
 impl<'a> Change<'a> {
     pub fn new(name: &'a Text, before: Option<&'a Provider>, now: Option<&'a Provider>) -> Change<'a> {
         let [before, now] = [before, now].map(|host| host.filter(|host| host.health != Health::Gone));
-        let instances = [before, now].map(|host| sorted(host.into_iter().flat_map(Provider::all_instances)));
-        Change::between(name, [before, now], instances)
+        let old = sorted(before.into_iter().flat_map(|host| host.instances_beyond(now)));
+        let current = sorted(now.into_iter().flat_map(|host| host.instances_beyond(before)));
+        Change::between(name, [before, now], [old, current])
     }
 
     /// The change as the Consul API sees it, if that is another one because the host has twins.
@@ -152,6 +153,26 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn service_change_that_skips_equal_entries_matches_a_comparison_of_all(
+            before in host(),
+            mut now in host(),
+            has_failed: bool,
+            has_moved: bool,
+        ) {
+            if has_failed {
+                now.health = Health::Failed;
+            }
+            if has_moved {
+                now.member.addr = now.member.addr.with_ip([10, 9, 9, 9].into());
+            }
+
+            let all = [sorted(before.all_instances()), sorted(now.all_instances())];
+            let expected = Change::between(&now.member.name, [Some(&before), Some(&now)], all);
+            let change = Change::new(&now.member.name, Some(&before), Some(&now));
+            prop_assert_eq!(format!("{change:?}"), format!("{expected:?}"));
+        }
+
         #[test]
         fn service_events_turn_the_old_instances_into_the_new(before in host(), now in host()) {
             let row = |one: Instance<'_>| ((one.service().to_string(), one.addr()), one.health);

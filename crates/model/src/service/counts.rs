@@ -36,9 +36,12 @@ impl Counts {
 
     /// Follows the change of one host.
     pub(super) fn replace(&mut self, before: Option<&Provider>, now: Option<&Provider>) {
-        let mut old = before.into_iter().flat_map(Provider::instances).peekable();
-        for new in now.into_iter().flat_map(Provider::instances) {
-            // Most instances keep their position and their health.
+        let old = before.into_iter().flat_map(|host| host.instances_beyond(now));
+        let current = now.into_iter().flat_map(|host| host.instances_beyond(before));
+
+        let mut old = old.filter(|one| one.is_backend()).peekable();
+        for new in current.filter(|one| one.is_backend()) {
+            // If the health of the host has changed, its instances keep their positions.
             let same = old.next_if(|old| old.service().0 == new.service().0);
             match same {
                 Some(same) if same.health == new.health && same.place() == new.place() => {}

@@ -7,6 +7,7 @@ use super::endpoint::{self, Endpoint};
 use super::{Health, Instance, SERVICES, ServiceName, State, job, twin};
 use crate::marker::Marker;
 use crate::traefik;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use villein_core::catalog::{self, List};
 use villein_core::member::Member;
@@ -136,6 +137,40 @@ impl Provider {
     pub(super) fn entries(&self) -> impl Iterator<Item = Instance<'_>> {
         let listed = self.list.iter().flat_map(|list| list.instances());
         self.tagged.iter().chain(listed).filter_map(|entry| Instance::new(self, entry))
+    }
+
+    /// Its entries, without those that `other` has unchanged in the same list or in an equal tag.
+    fn entries_beyond<'a>(&'a self, other: Option<&'a Provider>) -> impl Iterator<Item = Instance<'a>> {
+        let has_same_tag = other.is_some_and(|other| other.tagged == self.tagged);
+        let tagged = if has_same_tag { &[][..] } else { &self.tagged[..] };
+
+        let other_list = other.and_then(|other| other.list.as_deref());
+        let listed = self.list.iter().flat_map(move |list| list.beyond(other_list));
+        tagged.iter().chain(listed).filter_map(|entry| Instance::new(self, entry))
+    }
+
+    /// Those of [`all_instances`](Provider::all_instances) that can differ in `other`, which is another state of this host. An
+    /// instance that is left out here is also left out in the opposite direction.
+    pub(super) fn instances_beyond<'a>(
+        &'a self,
+        other: Option<&'a Provider>,
+    ) -> impl Iterator<Item = Instance<'a>> {
+        // Each instance shows the health and the address of its host.
+        let other = other
+            .filter(|other| other.health == self.health && other.member.addr.ip() == self.member.addr.ip());
+        self.entries_beyond(other).take_while(|_| self.health != Health::Gone)
+    }
+
+    /// The services that it has announced, and `other` has not.
+    pub fn services_beyond<'a>(&'a self, other: Option<&'a Provider>) -> BTreeSet<ServiceName<&'a str>> {
+        let mut services: BTreeSet<_> = self.entries_beyond(other).map(Instance::service).collect();
+        let mut others = other.into_iter().flat_map(Provider::entries);
+        while !services.is_empty()
+            && let Some(one) = others.next()
+        {
+            services.remove(&one.service());
+        }
+        services
     }
 
     /// What it has announced last of the services whose names `is_wanted` accepts.

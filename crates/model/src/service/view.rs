@@ -59,16 +59,8 @@ impl Services {
     }
 
     fn reindex(&mut self, name: &Text, before: Option<&Provider>, now: Option<&Provider>) {
-        // Most changes are of health or tags.
-        let [old, new] = [before, now].map(|host| host.into_iter().flat_map(Provider::entries));
-        if old.map(Instance::service).eq(new.map(Instance::service)) {
-            return;
-        }
-
-        let old = service_names(before);
-        let new = service_names(now);
-        let index = Arc::make_mut(&mut self.hosts);
-        for service in old.difference(&new) {
+        for service in before.map_or_default(|host| host.services_beyond(now)) {
+            let index = Arc::make_mut(&mut self.hosts);
             let key = service.0.as_bytes().to_ascii_lowercase();
             let hosts = Arc::make_mut(index.get_mut(&key).expect("every announced service is indexed"));
             hosts.remove(name);
@@ -76,7 +68,9 @@ impl Services {
                 index.remove(&key);
             }
         }
-        for service in new.difference(&old) {
+
+        for service in now.map_or_default(|host| host.services_beyond(before)) {
+            let index = Arc::make_mut(&mut self.hosts);
             let hosts = index.entry(service.0.as_bytes().to_ascii_lowercase()).or_default();
             Arc::make_mut(hosts).insert(name.clone());
         }
@@ -118,7 +112,7 @@ impl Services {
         let mut counts: BTreeMap<_, _> =
             self.hosts.iter().map(|(name, hosts)| (&name[..], hosts.len())).collect();
         let left = self.providers().filter(|host| host.health == Health::Gone);
-        for service in left.flat_map(|host| service_names(Some(&**host))) {
+        for service in left.flat_map(|host| host.services_beyond(None)) {
             let key = service.0.as_bytes().to_ascii_lowercase();
             *counts.get_mut(&key[..]).expect("every announced service is indexed") -= 1;
         }
@@ -180,8 +174,4 @@ impl Services {
         all.sort_by_key(|one| one.service());
         all
     }
-}
-
-fn service_names(host: Option<&Provider>) -> BTreeSet<ServiceName<&str>> {
-    host.into_iter().flat_map(Provider::entries).map(Instance::service).collect()
 }

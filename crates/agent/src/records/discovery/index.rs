@@ -167,20 +167,23 @@ impl Index {
             self.not_passing.insert(change.name.clone());
         }
 
-        let [was_offered, offered]: [BTreeSet<_>; 2] = [change.before, change.now]
-            .map(|host| host.into_iter().flat_map(Provider::all_instances).map(Instance::service).collect());
-        for service in was_offered.symmetric_difference(&offered) {
+        for service in change.before.map_or_default(|host| host.services_beyond(change.now)) {
             let topic = Topic::service(service.0);
-            let before = self.hosts.remove(&topic).unwrap_or(0);
-            let now = if offered.contains(service) { before + 1 } else { before.saturating_sub(1) };
-            self.hosts.extend((now > 0).then_some((topic, now)));
+            let hosts = self.hosts.remove(&topic).unwrap_or(0);
+            if hosts > 1 {
+                self.hosts.insert(topic, hosts - 1);
+            }
+        }
+        for service in change.now.map_or_default(|host| host.services_beyond(change.before)) {
+            *self.hosts.entry(Topic::service(service.0)).or_default() += 1;
         }
 
+        let offered = || change.now.into_iter().flat_map(Provider::all_instances).map(Instance::service);
         let differing = change.removed.iter().chain(change.changed.iter().map(|(_, new)| new));
         let mut services: BTreeSet<_> = differing.map(|one| one.service()).collect();
         let mut topics = BTreeSet::new();
         if change.is_of_host() {
-            services.extend(&offered);
+            services.extend(offered());
             topics.extend([Topic::Nodes, Topic::Catalog]);
         } else if !change.removed.is_empty()
             || change.changed.iter().any(|(old, new)| old.is_none_or(|old| !old.is_defined_as(*new)))
@@ -189,7 +192,7 @@ impl Index {
         }
         // The health of each instance includes the checks of its host, even if no instance has changed.
         if change.is_of_host_warning() {
-            services.extend(&offered);
+            services.extend(offered());
             topics.insert(Topic::All);
         }
         topics.extend(services.iter().map(|service| Topic::service(service.0)));
