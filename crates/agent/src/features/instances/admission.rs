@@ -15,6 +15,7 @@ use villein_model::marker;
 use villein_model::service::ServiceName;
 use villein_model::service::endpoint::{Endpoint, cluster_limit, host_limit};
 use villein_model::text::escape;
+use xxhash_rust::xxh64::xxh64;
 
 /// An instance, or why its description is invalid.
 pub(super) type Candidate = Result<ServiceRule, Rejection>;
@@ -26,12 +27,23 @@ pub(super) type Measured = Result<Arc<Footprint>, Rejection>;
 #[derive(Debug)]
 pub(super) struct Footprint {
     pub(super) rule: Arc<ServiceRule>,
-    subject: String,
-    place: (ServiceName, String),
+    subject: Key,
+    id: Key,
+    /// The ID under which it is announced.
+    instance: Key,
+    /// Its service in lower case, its address and its port.
+    place: Key,
     /// Its room in the list, without any entry that it shares with twins.
     pub(super) own_size: Size,
     /// The room of that entry, while this twin speaks for all.
     shared_size: Option<Size>,
+}
+
+/// A text for lookups. The IDs and places of one host have long common prefixes, so keys are ordered by a hash first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    hash: u64,
+    text: String,
 }
 
 /// An instance that is not announced.
@@ -58,11 +70,11 @@ pub(super) struct Admission {
 struct Taken<'a> {
     size: Size,
     /// The subject that has each ID.
-    ids: BTreeMap<&'a str, &'a str>,
+    ids: BTreeMap<&'a Key, &'a str>,
     /// The instances by the IDs under which they are announced.
-    instances: BTreeMap<&'a str, Announced<'a>>,
+    instances: BTreeMap<&'a Key, Announced<'a>>,
     /// The ID of the instance at each address of a service.
-    places: BTreeMap<&'a (ServiceName, String), &'a str>,
+    places: BTreeMap<&'a Key, &'a Key>,
 }
 
 struct Announced<'a> {
@@ -79,9 +91,12 @@ impl Footprint {
         };
         let shared_size =
             rule.twin.as_ref().map(|twin| Size::of(&twin.shared_entry(rule.endpoint.clone()).listed()));
+        let (service, address) = place(&rule.endpoint, cx);
         Footprint {
-            subject: subject(&rule),
-            place: place(&rule.endpoint, cx),
+            subject: Key::new(subject(&rule)),
+            id: Key::new(rule.endpoint.id.clone()),
+            instance: Key::new(rule.instance_id().to_owned()),
+            place: Key::new(format!("{} {address}", service.0.to_ascii_lowercase())),
             own_size,
             shared_size,
             rule: Arc::new(rule),
@@ -89,7 +104,13 @@ impl Footprint {
     }
 
     fn id(&self) -> &str {
-        &self.rule.endpoint.id
+        &self.id.text
+    }
+}
+
+impl Key {
+    fn new(text: String) -> Key {
+        Key { hash: xxh64(text.as_bytes(), 0), text }
     }
 }
 
@@ -150,7 +171,7 @@ impl Admission {
         let subjects = self.subjects();
         let (known, new): (Vec<&Measured>, Vec<&Measured>) = candidates
             .iter()
-            .partition(|candidate| candidate.as_ref().is_ok_and(|one| subjects.contains(&*one.subject)));
+            .partition(|candidate| candidate.as_ref().is_ok_and(|one| subjects.contains(&one.subject)));
 
         let mut next = Admission::default();
         let elsewhere = elsewhere(cx);
@@ -165,7 +186,7 @@ impl Admission {
 
             let is_new = position >= known.len();
             let size = taken.size + taken.growth(one);
-            let (error, why) = if let Some(why) = taken.conflict(one) {
+            let (error, why) = if let Some(why) = taken.conflict(one, cx) {
                 (RegisterError::Conflict, why)
             } else if !size.fits(Size::HOST) {
                 (
@@ -183,7 +204,7 @@ impl Admission {
                 next.admitted.push(one.clone());
                 continue;
             };
-            next.rejected.push(Rejection { subject: one.subject.clone(), error, why });
+            next.rejected.push(Rejection { subject: one.subject.text.clone(), error, why });
         }
         next.admitted.sort_by(|one, other| one.id().cmp(other.id()));
         next
@@ -199,15 +220,23 @@ impl Admission {
         self.admitted.iter().map(|one| one.rule.clone()).collect()
     }
 
-    fn subjects(&self) -> BTreeSet<&str> {
-        self.admitted.iter().map(|one| &*one.subject).collect()
+    /// Whether both have admitted equal instances.
+    pub(super) fn has_same_rules(&self, other: &Admission) -> bool {
+        let is_same = |(one, other): (&Arc<Footprint>, &Arc<Footprint>)| {
+            Arc::ptr_eq(one, other) || one.rule == other.rule
+        };
+        self.admitted.len() == other.admitted.len() && self.admitted.iter().zip(&other.admitted).all(is_same)
+    }
+
+    fn subjects(&self) -> BTreeSet<&Key> {
+        self.admitted.iter().map(|one| &one.subject).collect()
     }
 
     /// The room that the registration with this ID needs, together with the configuration and all that is admitted now.
     pub(super) fn demand(&self, candidates: &[Measured], id: &str, cx: &Cx<'_>) -> Size {
         let subjects = self.subjects();
         let wanted =
-            candidates.iter().flatten().filter(|one| one.id() == id || subjects.contains(&*one.subject));
+            candidates.iter().flatten().filter(|one| one.id() == id || subjects.contains(&one.subject));
 
         let configured = configured(cx);
         let mut taken = Taken::default();
@@ -225,7 +254,8 @@ impl Admission {
     pub(super) fn refusal(&self, rule: &ServiceRule, before: &Admission) -> Option<(RegisterError, String)> {
         let own = subject(rule);
         let rejection = self.rejected.iter().find(|rejection| {
-            rejection.subject == own || before.admitted.iter().any(|one| one.subject == rejection.subject)
+            rejection.subject == own
+                || before.admitted.iter().any(|one| one.subject.text == rejection.subject)
         })?;
         Some((rejection.error, rejection.why.clone()))
     }
@@ -235,9 +265,9 @@ impl Admission {
         let mut others = other.admitted.iter().peekable();
         let mut places = BTreeSet::new();
         for one in &self.admitted {
-            while others.next_if(|other| other.id() < one.id()).is_some() {}
-            if others.peek().is_none_or(|other| !Arc::ptr_eq(&other.rule, &one.rule)) {
-                places.insert((&*one.subject, place(&one.rule.endpoint, cx)));
+            while others.next_if(|other| !Arc::ptr_eq(other, one) && other.id() < one.id()).is_some() {}
+            if others.next_if(|other| Arc::ptr_eq(other, one)).is_none() {
+                places.insert((&*one.subject.text, place(&one.rule.endpoint, cx)));
             }
         }
         places
@@ -266,38 +296,38 @@ impl Admission {
 
 impl<'a> Taken<'a> {
     /// Why the instance cannot be admitted beside these, with the remedy.
-    fn conflict(&self, one: &Footprint) -> Option<String> {
+    fn conflict(&self, one: &Footprint, cx: &Cx<'_>) -> Option<String> {
         let rule = &one.rule;
-        let namesake = self
-            .instances
-            .get(rule.instance_id())
-            .filter(|other| other.shared.is_none() || rule.twin.is_none());
-        if let Some(owner) = self.ids.get(one.id()).or(namesake.map(|other| &other.subject)) {
+        let namesake =
+            self.instances.get(&one.instance).filter(|other| other.shared.is_none() || rule.twin.is_none());
+        if let Some(owner) = self.ids.get(&one.id).or(namesake.map(|other| &other.subject)) {
             return Some(format!("the {owner} has the same ID: choose another one"));
         }
 
-        let other = *self.places.get(&one.place).filter(|other| **other != rule.instance_id())?;
-        let (service, address) = &one.place;
+        let other = *self.places.get(&one.place).filter(|other| ***other != one.instance)?;
+        let (service, address) = place(&rule.endpoint, cx);
         Some(format!("the {} offers {service} at {address} already", self.instances[other].subject))
     }
 
     fn growth(&self, one: &Footprint) -> Size {
         let Some(needed) = one.shared_size else { return one.own_size };
-        let reserved = self.instances.get(one.rule.instance_id()).and_then(|other| other.shared);
+        let reserved = self.instances.get(&one.instance).and_then(|other| other.shared);
         one.own_size + (needed - reserved.unwrap_or_default())
     }
 
     fn add(&mut self, one: &'a Footprint) {
         let growth = self.growth(one);
         self.size = self.size + growth;
-        self.ids.insert(one.id(), &one.subject);
+        self.ids.insert(&one.id, &one.subject.text);
 
-        let id = one.rule.instance_id();
         // Any number of workers can run on one host.
         if one.rule.endpoint.service.port > 0 {
-            self.places.insert(&one.place, id);
+            self.places.insert(&one.place, &one.instance);
         }
-        let announced = self.instances.entry(id).or_insert(Announced { subject: &one.subject, shared: None });
+        let announced = self
+            .instances
+            .entry(&one.instance)
+            .or_insert(Announced { subject: &one.subject.text, shared: None });
         if one.rule.twin.is_some() {
             announced.shared = Some(announced.shared.unwrap_or_default() + (growth - one.own_size));
         }

@@ -100,7 +100,7 @@ impl TimedCheck {
     }
 
     /// Returns whether its TTL has just run out.
-    pub(super) fn on_tick(&mut self, uptime: Duration) -> bool {
+    fn on_tick(&mut self, uptime: Duration) -> bool {
         let limit = self.spec.remove_after.filter(|_| self.is_critical);
         self.removal = limit.map(|time| self.removal.unwrap_or(Countdown::new(time, uptime)));
         let Some(ttl) = self.spec.ttl().filter(|_| self.due.is_some_and(|due| due.end <= uptime)) else {
@@ -117,4 +117,9 @@ impl TimedCheck {
     pub(super) fn is_critical_too_long(&self, uptime: Duration) -> bool {
         self.removal.is_some_and(|at| at.end <= uptime)
     }
+}
+
+/// Runs the timers of these checks. Returns whether any TTL has just run out.
+pub(super) fn tick_all(checks: &mut [TimedCheck], uptime: Duration) -> bool {
+    checks.iter_mut().fold(false, |any, check| check.on_tick(uptime) | any)
 }

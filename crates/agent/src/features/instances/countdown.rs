@@ -15,18 +15,21 @@ pub(super) struct Countdown {
     /// When it takes effect.
     pub(super) end: Duration,
     length: Duration,
+    /// Whether `due` has been handed to the disk.
+    is_written: bool,
 }
 
 impl Countdown {
     pub(super) fn new(length: Duration, uptime: Duration) -> Countdown {
         let due = uptime.saturating_add(length);
-        Countdown { due, end: due, length }
+        Countdown { due, end: due, length, is_written: false }
     }
 
     /// Continues that of the previous agent.
     pub(super) fn restore(&mut self, due: Option<Duration>, grace: Duration) {
         self.due = due.map_or(self.due, |due| due.min(self.due));
         self.end = self.due.saturating_add(grace);
+        self.is_written = false;
     }
 
     /// Cuts the grace to what a renewal would give, now that renewals are accepted again.
@@ -38,5 +41,12 @@ impl Countdown {
     pub(super) fn on_stall(&mut self, stall: Duration) {
         self.due = self.due.saturating_add(stall);
         self.end = self.end.saturating_add(stall).max(self.due.saturating_add(TTL_STALL_GRACE));
+        self.is_written = false;
+    }
+
+    /// The limit without any grace, if it is new or has moved since the last call.
+    pub(super) fn take_unwritten(&mut self) -> Option<Duration> {
+        let was_written = std::mem::replace(&mut self.is_written, true);
+        (!was_written).then_some(self.due)
     }
 }

@@ -85,6 +85,8 @@ pub(crate) struct Instances {
     next_write: Instant,
     /// The next tick while a time limit runs, on the agent's clock and as an uptime. A late one reveals a stall.
     next_tick: Option<(Instant, Duration)>,
+    /// Whether a time limit may have begun or moved since that tick was scheduled.
+    has_new_limits: bool,
     stops_for_good: bool,
     is_exiting: bool,
     /// What the previous agent has left in the run directory, until the state file has been read.
@@ -212,6 +214,7 @@ impl Instances {
                 let critical = states.iter().filter(|state| state.status == Status::Critical);
                 let critical: BTreeSet<&String> = critical.map(|state| &state.identity.id).collect();
                 self.checks_mut().for_each(|check| check.is_critical = critical.contains(&check.spec.id));
+                self.has_new_limits = true;
                 self.note_failures(states);
                 self.confirm_open_ports(states);
             }
@@ -244,9 +247,10 @@ impl Instances {
 
     /// A registration without checks is always healthy again once its port has been open.
     fn confirm_open_ports(&mut self, states: &[CheckState]) {
-        for state in states.iter().filter(|state| state.status == Status::Passing) {
-            if let Some(one) = self.registrations.get_mut(&state.instance).filter(|one| one.awaits_port()) {
+        for (id, one) in self.registrations.iter_mut().filter(|(_, one)| one.awaits_port()) {
+            if states.iter().any(|state| state.status == Status::Passing && state.instance == *id) {
                 one.is_unconfirmed = false;
+                one.on_changed();
                 self.is_dirty = true;
             }
         }
@@ -359,15 +363,24 @@ impl Instances {
         }
         self.docker.on_tick(cx);
         self.is_unsaved |= self.retired.on_tick(cx);
-        if self.phase == Phase::Running {
+
+        // Most ticks follow a file's result or a change of the cluster, and neither moves a time limit.
+        let is_due = self.next_tick.is_some_and(|(at, uptime)| at <= cx.clock.now || uptime <= cx.uptime());
+        if self.phase == Phase::Running && (is_due || self.has_new_limits) {
             self.expire(cx);
         }
         self.advance(cx);
-        let (ends, uptime) = (self.countdowns().map(|countdown| countdown.end), cx.uptime());
-        let pause = ends.min().map(|end| end.saturating_sub(uptime).min(TTL_TICK));
-        self.next_tick = pause
-            .filter(|_| self.phase == Phase::Running)
-            .map(|pause| (cx.clock.now + pause, uptime.saturating_add(pause)));
+        if self.phase == Phase::Running && (is_due || self.has_new_limits) {
+            self.schedule_tick(cx);
+        }
+    }
+
+    fn schedule_tick(&mut self, cx: &Cx<'_>) {
+        let uptime = cx.uptime();
+        let first_end = self.countdowns().map(|countdown| countdown.end).min();
+        let pause = first_end.map(|end| end.saturating_sub(uptime).min(TTL_TICK));
+        self.next_tick = pause.map(|pause| (cx.clock.now + pause, uptime.saturating_add(pause)));
+        self.has_new_limits = false;
     }
 
     fn countdowns(&mut self) -> impl Iterator<Item = &mut Countdown> {
@@ -393,13 +406,20 @@ impl Instances {
         {
             self.countdowns().for_each(|countdown| countdown.on_stall(cx.uptime().saturating_sub(due)));
             self.is_renewed = true;
+            self.has_new_limits = true;
         }
     }
 
     fn expire(&mut self, cx: &mut Cx<'_>) {
-        self.is_dirty |= self.checks_mut().fold(false, |any, check| check.on_tick(cx.uptime()) | any);
+        let uptime = cx.uptime();
+        self.is_dirty |= check::tick_all(&mut self.host_checks, uptime);
         self.registrations.retain(|id, one| {
-            let Some(why) = one.lapse(cx.uptime()) else { return true };
+            if check::tick_all(&mut one.checks, uptime) {
+                one.on_changed();
+                self.is_dirty = true;
+            }
+
+            let Some(why) = one.lapse(uptime) else { return true };
             self.is_dirty = true;
             cx.log(Level::Warn, "agent", &format!("instance '{id}' {why}"));
             false
@@ -418,6 +438,7 @@ impl Instances {
                 return;
             }
             self.phase = Phase::Running;
+            self.has_new_limits = true;
             self.countdowns().for_each(|countdown| countdown.resume(cx.uptime()));
             self.expire(cx);
             self.admission = Admission::first(&self.candidates(cx), cx);
@@ -473,7 +494,7 @@ impl Instances {
 
     fn adopt(&mut self, admission: Admission, cx: &mut Cx<'_>) {
         admission.log_changes(&self.admission, cx);
-        if admission.rules().ne(self.admission.rules()) {
+        if !admission.has_same_rules(&self.admission) {
             cx.emit(Effect::Discovered(admission.shared_rules()));
         }
         if !self.host_checks.is_empty() {
@@ -495,6 +516,7 @@ impl Instances {
         match result {
             Ok(()) => {
                 self.is_renewed = true;
+                self.has_new_limits = true;
                 self.store(cx);
                 self.respond_when_stored(client, Response::Done(Ok(())), cx);
             }

@@ -1,4 +1,7 @@
 //! One registration: its request, the checks that the Consul API has given it, and its own TTL.
+//!
+//! Invariant: [`Registration::on_changed`] follows each change of its twin, of the definitions or reported results of its checks,
+//! and of `is_unconfirmed`. Timers and outputs need no such call.
 
 use super::admission::Footprint;
 use super::check::{Origin, TimedCheck};
@@ -8,7 +11,7 @@ use crate::cx::Cx;
 use crate::cx::request::AsSent;
 use std::net::IpAddr;
 use std::sync::Arc;
-use villein_config::entry::check::{CheckRule, Method};
+use villein_config::entry::check::Method;
 use villein_config::entry::registration;
 use villein_config::entry::service::{ServiceRule, Source};
 use villein_core::text::Text;
@@ -31,15 +34,16 @@ pub(super) struct Registration {
     pub(super) expires: Option<Countdown>,
     /// Whether it is from an earlier boot, and has neither been registered again nor had its port open since.
     pub(super) is_unconfirmed: bool,
+    /// Whether it has been handed to the disk as it is now.
+    pub(super) is_written: bool,
     cached: Option<CachedFootprint>,
 }
 
-/// A footprint, with what else it was made from and can change while its registration stays. Its rule has the twin.
+/// A footprint, with what it was made from besides its registration.
 #[derive(Clone, Debug)]
 struct CachedFootprint {
     footprint: Arc<Footprint>,
-    checks: Vec<CheckRule>,
-    awaits_port: bool,
+    is_shared: bool,
     host: IpAddr,
 }
 
@@ -61,6 +65,7 @@ impl Registration {
             base,
             checks: Vec::new(),
             is_unconfirmed: false,
+            is_written: false,
             cached: None,
             expires: ttl.map(|ttl| Countdown::new(ttl, cx.uptime())),
         })
@@ -68,6 +73,12 @@ impl Registration {
 
     pub(super) fn endpoint(&self) -> &Endpoint {
         &self.base.endpoint
+    }
+
+    /// Has its footprint made again, and has it stored with the next write.
+    pub(super) fn on_changed(&mut self) {
+        self.cached = None;
+        self.is_written = false;
     }
 
     /// Adds a check, or replaces the one with its ID.
@@ -108,27 +119,20 @@ impl Registration {
     pub(super) fn footprint(&mut self, is_shared: bool, cx: &Cx<'_>) -> Arc<Footprint> {
         let host = cx.settings.node.addr.ip();
         if let Some(cached) = &self.cached
-            && cached.footprint.rule.twin.as_ref() == is_shared.then_some(&self.twin)
-            && cached.checks.iter().eq(self.checks.iter().map(|check| &check.rule))
-            && cached.awaits_port == self.awaits_port()
+            && cached.is_shared == is_shared
             && cached.host == host
         {
             return cached.footprint.clone();
         }
 
         let footprint = Arc::new(Footprint::new(self.rule(is_shared, cx), cx));
-        self.cached = Some(CachedFootprint {
-            footprint: footprint.clone(),
-            checks: self.checks.iter().map(|check| check.rule.clone()).collect(),
-            awaits_port: self.awaits_port(),
-            host,
-        });
+        self.cached = Some(CachedFootprint { footprint: footprint.clone(), is_shared, host });
         footprint
     }
 
     /// Gives way to a registration with the same rule, whose timers have just begun.
     pub(super) fn renew(&mut self, new: Registration) {
-        *self = Registration { cached: self.cached.take(), ..new };
+        *self = Registration { cached: self.cached.take(), is_written: self.is_written, ..new };
     }
 
     /// Whether it is out of service until its port is open. Without any check, it would get traffic as soon as its host has

@@ -78,7 +78,12 @@ impl Instances {
     }
 
     fn heartbeat(&mut self, id: &str, heartbeat: Heartbeat, output: String, cx: &mut Cx<'_>) -> Outcome {
-        let Some(check) = self.checks_mut().find(|check| check.spec.id == id && check.spec.ttl().is_some())
+        let mut owner = self.registrations.values_mut().find(|one| has(&one.checks, id));
+        let checks = match &mut owner {
+            Some(one) => &mut one.checks,
+            None => &mut self.host_checks,
+        };
+        let Some(check) = checks.iter_mut().find(|check| check.spec.id == id && check.spec.ttl().is_some())
         else {
             // Some clients look for these words, and then register again.
             let why =
@@ -87,6 +92,9 @@ impl Instances {
         };
 
         if check.on_heartbeat(heartbeat, output, cx.uptime()) {
+            if let Some(one) = owner {
+                one.on_changed();
+            }
             self.admit(cx);
         }
         Ok(())
@@ -146,6 +154,8 @@ impl Instances {
         }
 
         let heir = self.release_id(&new, cx);
+        // It may be a changed copy of its predecessor.
+        new.on_changed();
         self.registrations.insert(id.clone(), new);
         if joins_twins {
             for (old, cause) in self.make_room(&id, cx) {

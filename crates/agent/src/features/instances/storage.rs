@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::registration::Registration;
 use super::saved::{self, Deadlines, Saved};
 use super::{Instances, Phase, TTL_STORE_PAUSE};
 use crate::cx::Cx;
@@ -21,10 +20,11 @@ use villein_model::io::{FileContents, FileId};
 /// one more TTL, if the file still names it.
 const KEPT_DEADLINES: usize = 8192;
 
-/// What was last handed to the disk. A change is whatever differs from it.
+/// What was last handed to the disk.
 #[derive(Debug, Default)]
 pub(super) struct Written {
-    registrations: BTreeMap<String, Registration>,
+    /// Their IDs. Each registration knows whether it has changed since.
+    registrations: BTreeSet<String>,
     /// All else but the deadlines.
     rest: Saved,
     /// An instance that has ended keeps its deadline until the state file has lost it, or a restart would revive it.
@@ -77,7 +77,7 @@ impl Instances {
             if self.written.deadlines.len() > KEPT_DEADLINES {
                 self.forget_ended_deadlines();
             }
-            let renewed = self.new_deadlines(cx);
+            let renewed = self.take_new_deadlines(cx);
             self.written.deadlines.extend(renewed.clone());
 
             // Files are written in order, so no instance is stored with the deadline of its predecessor.
@@ -155,16 +155,16 @@ impl Instances {
     fn take_changed_registrations(&mut self) -> BTreeSet<Text> {
         let written = &mut self.written.registrations;
         let mut changed = BTreeSet::new();
-        for (id, one) in &self.registrations {
-            if written.get(id).is_none_or(|old| !old.is_like(one)) {
-                written.insert(id.clone(), one.clone());
+        for (id, one) in &mut self.registrations {
+            if !std::mem::replace(&mut one.is_written, true) {
+                written.insert(id.clone());
                 changed.insert(Text::from(id.as_str()));
             }
         }
 
         if written.len() > self.registrations.len() {
-            let gone = written.extract_if(.., |id, _| !self.registrations.contains_key(id));
-            changed.extend(gone.map(|(id, _)| Text::from(id)));
+            let gone = written.extract_if(.., |id| !self.registrations.contains_key(id));
+            changed.extend(gone.map(Text::from));
         }
         changed
     }
@@ -190,35 +190,47 @@ impl Instances {
         }
     }
 
-    fn registration_deadlines(&self) -> impl Iterator<Item = (&String, Duration)> {
-        self.registrations.iter().filter_map(|(id, one)| Some((id, one.expires?.due)))
+    fn registrations_with_deadline(&self) -> impl Iterator<Item = &String> {
+        self.registrations.iter().filter(|(_, one)| one.expires.is_some()).map(|(id, _)| id)
     }
 
-    fn check_deadlines(&self) -> impl Iterator<Item = (&String, Duration)> {
-        self.checks().filter_map(|check| Some((&check.spec.id, check.due?.due)))
+    fn checks_with_deadline(&self) -> impl Iterator<Item = &String> {
+        self.checks().filter(|check| check.due.is_some()).map(|check| &check.spec.id)
     }
 
     /// The deadlines that the files lack. Without the uptime of the host, the next agent could not use any.
-    fn new_deadlines(&self, cx: &Cx<'_>) -> Deadlines {
+    fn take_new_deadlines(&mut self, cx: &Cx<'_>) -> Deadlines {
         if cx.uptime_origin().is_none() {
             return Deadlines::default();
         }
+
+        let registrations = self.registrations.iter_mut().filter_map(|(id, one)| {
+            let due = one.expires.as_mut()?.take_unwritten()?;
+            Some((id.clone(), due))
+        });
+        let mut registrations: BTreeMap<_, _> = registrations.collect();
+        let checks = self.checks_mut().filter_map(|check| {
+            let due = check.due.as_mut()?.take_unwritten()?;
+            Some((check.spec.id.clone(), due))
+        });
+        let mut checks: BTreeMap<_, _> = checks.collect();
+
+        // The files have those that the previous agent has left.
         let written = &self.written.deadlines;
-        Deadlines {
-            registrations: differing(self.registration_deadlines(), &written.registrations),
-            checks: differing(self.check_deadlines(), &written.checks),
-        }
+        registrations.retain(|id, due| written.registrations.get(id) != Some(&*due));
+        checks.retain(|id, due| written.checks.get(id) != Some(&*due));
+        Deadlines { registrations, checks }
     }
 
     fn forget_ended_deadlines(&mut self) {
-        let running = self.registration_deadlines().count() + self.check_deadlines().count();
+        let running = self.registrations_with_deadline().count() + self.checks_with_deadline().count();
         if self.written.deadlines.len() <= running {
             return;
         }
 
         let mut deadlines = std::mem::take(&mut self.written.deadlines);
-        retain_running(&mut deadlines.registrations, self.registration_deadlines());
-        retain_running(&mut deadlines.checks, self.check_deadlines());
+        retain_running(&mut deadlines.registrations, self.registrations_with_deadline());
+        retain_running(&mut deadlines.checks, self.checks_with_deadline());
         self.written.deadlines = deadlines;
     }
 
@@ -286,18 +298,8 @@ impl Instances {
     }
 }
 
-fn differing<'a>(
-    current: impl Iterator<Item = (&'a String, Duration)>,
-    written: &BTreeMap<String, Duration>,
-) -> BTreeMap<String, Duration> {
-    current.filter(|(id, due)| written.get(*id) != Some(due)).map(|(id, due)| (id.clone(), due)).collect()
-}
-
-fn retain_running<'a>(
-    deadlines: &mut BTreeMap<String, Duration>,
-    running: impl Iterator<Item = (&'a String, Duration)>,
-) {
-    let ids: BTreeSet<&String> = running.map(|(id, _)| id).collect();
+fn retain_running<'a>(deadlines: &mut BTreeMap<String, Duration>, running: impl Iterator<Item = &'a String>) {
+    let ids: BTreeSet<&String> = running.collect();
     deadlines.retain(|id, _| ids.contains(id));
 }
 

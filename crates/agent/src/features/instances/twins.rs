@@ -124,6 +124,7 @@ impl Instances {
         for one in self.registrations.values_mut() {
             if let Some(new) = new_ids.get(&one.twin.instance) {
                 one.twin.instance.clone_from(new);
+                one.on_changed();
             }
         }
     }
@@ -166,7 +167,9 @@ impl Instances {
         }
 
         // Under its own ID, it needs one entry of the list instead of two.
-        self.registrations.get_mut(id).expect("it has been inserted").twin = Twin::first(id);
+        let new = self.registrations.get_mut(id).expect("it has been inserted");
+        new.twin = Twin::first(id);
+        new.on_changed();
         removed
     }
 
@@ -220,6 +223,7 @@ impl Instances {
                 .find(|other| other.twin.instance != one.twin.instance && place(other.endpoint(), cx) == own);
             one.twin.instance =
                 neighbour.map_or_else(|| self.free_instance_id(&id), |other| other.twin.instance.clone());
+            one.on_changed();
             self.registrations.insert(id, one);
         }
     }

@@ -75,6 +75,19 @@ fn crash_keeps_every_amendment_and_a_torn_one_loses_only_itself() {
 }
 
 #[test]
+fn crash_keeps_a_reported_failure_and_an_added_check() {
+    let cluster = &mut host_with(13);
+    put(cluster, LB, "/v1/agent/check/fail/service:i11", "");
+    let check = json!({"ID": "extra", "Name": "extra", "ServiceID": "i12", "TTL": "1h", "Status": "warning"});
+    put(cluster, LB, "/v1/agent/check/register", &check.to_string());
+
+    let (next, _) = recover(cluster, LB);
+    let checks = get_when_ready(cluster, next, "/v1/health/checks/app");
+    assert_eq!(checks.column("/ServiceID"), "i10 i11 i12 i12");
+    assert_eq!(checks.column("/Status"), "passing critical passing warning");
+}
+
+#[test]
 fn registrations_during_a_write_are_answered_only_when_the_file_has_them() {
     let cluster = &mut host_with(11);
     cluster.hosts[LB].hung_until = cluster.now + SECOND * 2;
