@@ -4,6 +4,9 @@
 
 use crate::text::Text;
 
+/// Bytes that are compared at once. The text can have 20 kB, of which an edit changes few.
+const BLOCK: usize = 64;
+
 /// Replaces the bytes from `start` to before `end`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Edit {
@@ -16,9 +19,8 @@ pub(crate) struct Edit {
 
 impl Edit {
     pub(crate) fn between(old: &[u8], new: &[u8]) -> Edit {
-        let start = old.iter().zip(new).take_while(|(one, other)| one == other).count();
-        let backwards = old[start..].iter().rev().zip(new[start..].iter().rev());
-        let suffix = backwards.take_while(|(one, other)| one == other).count();
+        let start = common_prefix(old, new);
+        let suffix = common_suffix(&old[start..], &new[start..]);
 
         Edit {
             checksum: crc32fast::hash(old),
@@ -50,6 +52,22 @@ impl Edit {
     }
 }
 
+fn common_prefix(old: &[u8], new: &[u8]) -> usize {
+    let blocks = old.as_chunks::<BLOCK>().0.iter().zip(new.as_chunks::<BLOCK>().0);
+    let skipped = BLOCK * blocks.take_while(|(one, other)| one == other).count();
+
+    let rest = old[skipped..].iter().zip(&new[skipped..]);
+    skipped + rest.take_while(|(one, other)| one == other).count()
+}
+
+fn common_suffix(old: &[u8], new: &[u8]) -> usize {
+    let blocks = old.as_rchunks::<BLOCK>().1.iter().rev().zip(new.as_rchunks::<BLOCK>().1.iter().rev());
+    let skipped = BLOCK * blocks.take_while(|(one, other)| one == other).count();
+
+    let rest = old[..old.len() - skipped].iter().rev().zip(new[..new.len() - skipped].iter().rev());
+    skipped + rest.take_while(|(one, other)| one == other).count()
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::{Record, Restored};
@@ -76,6 +94,12 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn edit_of_a_long_text_has_only_what_differs(head in "[ab]{0,200}", tail in "[ab]{0,200}") {
+            let edit = Edit::between(format!("{head}x{tail}").as_bytes(), format!("{head}yz{tail}").as_bytes());
+            prop_assert_eq!((edit.start, edit.end, edit.inserted), (head.len(), head.len() + 1, Text::from("yz")));
+        }
+
         #[test]
         fn edit_yields_the_new_text_unless_its_line_is_cut(old in "[ab \n]{0,8}", new in "[ab \n]{0,8}") {
             let file = file(&old, Edit::between(old.as_bytes(), new.as_bytes()));
