@@ -140,7 +140,7 @@ impl Agent {
         self.consul.on_instances_changed(self.clock.now);
     }
 
-    fn on_check_states(&mut self, states: &[CheckState], out: &mut Outbox) {
+    fn on_check_states(&mut self, states: &[Arc<CheckState>], out: &mut Outbox) {
         self.send(instances::Input::CheckStates(states), out);
         self.parts.discovery.index.on_checks(states, self.clock.unix_seconds);
     }

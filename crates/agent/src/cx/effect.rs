@@ -62,7 +62,7 @@ pub(crate) enum Effect {
     /// These are the checks of the host that clients have registered now.
     HostChecks(Vec<CheckRule>),
     /// These are the states of single checks now.
-    CheckStates(Vec<CheckState>),
+    CheckStates(Vec<Arc<CheckState>>),
     /// Instances that are gone were removed on purpose.
     Removed(Removal),
     /// Stored instances have got new IDs, here by their old ones. It precedes the first [`Effect::Discovered`].

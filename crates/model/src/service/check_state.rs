@@ -105,6 +105,10 @@ impl CheckState {
 
     /// Whether both are equal but for the reason of a failure, which may differ with each run.
     pub fn is_like(&self, other: &CheckState) -> bool {
+        // A check shares its state for as long as that is unchanged.
+        if std::ptr::eq(self, other) {
+            return true;
+        }
         (&self.service, &self.instance, &self.identity, self.kind, self.schedule, self.status)
             == (&other.service, &other.instance, &other.identity, other.kind, other.schedule, other.status)
             && (self.output == CheckState::PENDING) == (other.output == CheckState::PENDING)

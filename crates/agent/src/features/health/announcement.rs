@@ -6,15 +6,39 @@ use super::Health;
 use super::report::Excess;
 use crate::cx::Cx;
 use crate::cx::effect::{Effect, ListPart};
+use std::sync::Arc;
 use villein_core::catalog::{Instance, List, Size};
 use villein_core::member::Tags;
 use villein_core::note::Level;
 use villein_model::marker::Marker;
 use villein_model::out_of_service;
-use villein_model::service::check_state::Status;
+use villein_model::service::check_state::{CheckState, Status};
 use villein_model::service::endpoint::{Endpoint, WARNING_TAG, host_limit};
 use villein_model::service::{SERVICES, Service};
 use villein_model::tags::{self, Fitted, TAGS_TOO_LONG_REMEDY, TagChange, UNAVAILABLE_TAG};
+
+/// An instance with its entry in the catalog. Each change makes a whole list, so entries are encoded beforehand.
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) endpoint: Endpoint,
+    listed: Instance,
+    size: Size,
+}
+
+impl Entry {
+    pub(super) fn new(endpoint: Endpoint) -> Entry {
+        let listed = endpoint.listed();
+        Entry { size: Size::of(&listed), endpoint, listed }
+    }
+
+    /// The same without the reason of a failure, and without a warning.
+    fn without_details(&self) -> Entry {
+        let mut endpoint = self.endpoint.clone();
+        endpoint.failure = None;
+        endpoint.service.tags.remove(WARNING_TAG.as_bytes());
+        Entry::new(endpoint)
+    }
+}
 
 impl Health {
     /// Publishes the instances that the tag cannot carry, and logs those for which there is no room anywhere.
@@ -25,6 +49,8 @@ impl Health {
         let (tags, protocol) = (cx.node.local_member().tags, cx.settings.node.protocol);
         let mut in_tag = self.services.for_tag();
         in_tag.truncate(self.fitted(&tags, protocol).services);
+
+        self.services.update_entries();
         let (mut listed, mut left_out) = fit_list(self.services.announced(), &in_tag, true);
         if !left_out.is_empty() {
             // Details of health must never cost an instance its place.
@@ -55,7 +81,10 @@ impl Health {
         if !cx.settings.answers_consul {
             return;
         }
-        let states: Vec<_> = self.report().check_states().collect();
+        let drain = self.drain.as_ref().and_then(|saved| CheckState::of_drain(None, &saved.reason));
+        let mut states: Vec<_> = self.checks.registered_states().chain(drain.map(Arc::new)).collect();
+        self.services.add_check_states(&mut states);
+
         if states.len() != self.check_states.len()
             || states.iter().zip(&self.check_states).any(|(new, old)| !new.is_like(old))
         {
@@ -100,8 +129,8 @@ impl Health {
 }
 
 /// The entries of the list, and the labels of the instances for which it has no room.
-pub(super) fn fit_list(
-    all: impl Iterator<Item = Endpoint>,
+pub(super) fn fit_list<'a>(
+    all: impl Iterator<Item = &'a Entry>,
     in_tag: &[Endpoint],
     with_details: bool,
 ) -> (Vec<Instance>, Vec<String>) {
@@ -110,18 +139,14 @@ pub(super) fn fit_list(
     let needs_list = |one: &Endpoint| {
         one.id != one.service.name || with_details && one.failure.is_some() || !in_tag.contains(one)
     };
-    for mut endpoint in all.filter(needs_list) {
-        if !with_details {
-            endpoint.failure = None;
-            endpoint.service.tags.remove(WARNING_TAG.as_bytes());
-        }
-        let instance = endpoint.listed();
-        let grown = size + Size::of(&instance);
+    for entry in all.filter(|entry| needs_list(&entry.endpoint)) {
+        let entry = if with_details { entry } else { &entry.without_details() };
+        let grown = size + entry.size;
         if grown.fits(Size::HOST) {
             size = grown;
-            listed.push(instance);
+            listed.push(entry.listed.clone());
         } else {
-            left_out.push(endpoint.label());
+            left_out.push(entry.endpoint.label());
         }
     }
     (listed, left_out)

@@ -11,6 +11,7 @@ use crate::cx::Cx;
 use crate::cx::child::{Command, log_unredacted};
 use crate::cx::ids::ChildOwner;
 use crate::limits::CHECK_AWAITED;
+use std::sync::Arc;
 use villein_config::entry::check::{CheckRule, CheckTarget, Method};
 use villein_config::entry::service::ReportedState;
 use villein_core::note::Level;
@@ -68,6 +69,8 @@ pub(super) struct Check {
     pub(super) last: Option<CheckResult>,
     /// The certificate that it has seen last. It is forgotten when the check fails without seeing one.
     pub(super) certificate: Option<Validity>,
+    /// The last result of [`state`](Check::state), until the rule changes.
+    last_state: Option<Arc<CheckState>>,
 }
 
 /// The result of one run of a check.
@@ -123,6 +126,7 @@ impl Check {
             has_siblings: false,
             last: None,
             certificate: None,
+            last_state: None,
         }
     }
 
@@ -202,8 +206,9 @@ impl Check {
         }
     }
 
-    /// Its state for the Consul API; `None` if it only stands for the absence of a check.
-    pub(super) fn state(&self, instance: Option<&Endpoint>) -> Option<CheckState> {
+    /// Its state for the Consul API; `None` if it only stands for the absence of a check. An unchanged state is the same
+    /// allocation as before, so its readers need not compare it.
+    pub(super) fn state(&mut self, instance: Option<&Endpoint>) -> Option<Arc<CheckState>> {
         let kind = match self.rule.method {
             Method::Nothing if !self.is_held => return None,
             Method::Nothing => "docker",
@@ -213,20 +218,35 @@ impl Check {
             Method::Grpc(_) => "grpc",
             Method::Tcp(_) | Method::Listens(_) | Method::Accepts(_) => "tcp",
         };
+        let status = self.status();
         let output = match self.last.as_ref().map(|last| &last.outcome) {
             Some(CheckOutcome::Failing { why, .. }) => why,
-            _ if self.status() == Status::Critical => CheckState::PENDING,
+            _ if status == Status::Critical => CheckState::PENDING,
             _ if self.is_busy => "429 Too Many Requests",
             _ => "",
         };
+        if let Some(last) = &self.last_state
+            && (last.kind, last.status, &*last.output) == (kind, status, output)
+        {
+            return Some(last.clone());
+        }
+
         let (service, instance) = instance.map_or_default(|one| (one.service.name.clone(), one.id.clone()));
-        let (identity, status) = (self.rule.identity.clone(), self.status());
+        let identity = self.rule.identity.clone();
         let schedule = self
             .rule
             .method
             .runs()
             .then_some(Schedule { every: self.rule.every, timeout: self.rule.timeout });
-        Some(CheckState { service, instance, identity, kind, schedule, status, output: output.to_owned() })
+        let state =
+            CheckState { service, instance, identity, kind, schedule, status, output: output.to_owned() };
+        Some(self.last_state.insert(Arc::new(state)).clone())
+    }
+
+    /// Follows its instance to another label, with its results.
+    pub(super) fn rename(&mut self, label: String) {
+        self.rule.name = label;
+        self.last_state = None;
     }
 
     /// Begins a reason in a message about its instance.
@@ -290,6 +310,7 @@ impl Check {
         if self.rule != rule {
             self.abandon(abandoned);
             self.rule = rule;
+            self.last_state = None;
             self.is_banned = false;
             self.certificate = None;
             self.forget_runs(now);

@@ -5,9 +5,11 @@
 use super::check::Check;
 use crate::cx::Cx;
 use crate::cx::child::Command;
+use std::sync::Arc;
 use villein_config::entry::check::{CheckRule, CheckTarget, Method};
 use villein_config::entry::registration::REGISTERED_CHECK;
 use villein_core::time::Instant;
+use villein_model::service::check_state::CheckState;
 
 /// All checks of the host.
 #[derive(Debug, Default)]
@@ -37,9 +39,14 @@ impl Checks {
         !self.0.iter().any(|check| check.is_pending)
     }
 
-    /// The checks that clients have registered. Only they have an ID.
+    /// The checks that clients have registered.
     pub(super) fn registered(&self) -> impl Iterator<Item = &Check> {
-        self.0.iter().filter(|check| !check.rule.identity.id.is_empty())
+        self.0.iter().filter(|check| is_registered(check))
+    }
+
+    /// Their states for the Consul API.
+    pub(super) fn registered_states(&mut self) -> impl Iterator<Item = Arc<CheckState>> {
+        self.0.iter_mut().filter(|check| is_registered(check)).filter_map(|check| check.state(None))
     }
 
     /// Applies the checks of the configuration, and the `registered` ones if they have changed. A new one of these
@@ -77,4 +84,9 @@ impl Checks {
     pub(super) fn pending(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter(|check| check.is_pending && !check.is_failing()).map(|check| &*check.rule.name)
     }
+}
+
+/// Of the checks of the host, only those of clients have an ID.
+fn is_registered(check: &Check) -> bool {
+    !check.rule.identity.id.is_empty()
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::Report;
-use super::announcement::fit_list;
+use super::announcement::{Entry, fit_list};
 use super::check::Check;
 use crate::cx::Cx;
 use villein_config::Dynamic;
@@ -47,7 +47,8 @@ impl Report<'_> {
         own_tags.extend(fitted.tags);
 
         // The markers stay. The HTTPS ports change only with a restart, and `may_fail` matters only to `keep_last` in an outage.
-        let (instances, _) = fit_list(all.into_iter(), &in_tag, true);
+        let entries: Vec<_> = all.into_iter().map(Entry::new).collect();
+        let (instances, _) = fit_list(entries.iter(), &in_tag, true);
         let markers = cx.lists.get(cx.node.name()).map_or_default(|list| marker::split(list).1);
         let list = List::new([&instances, markers].concat()).or_else(|| List::new(instances));
         (own_tags, list.expect("the instances fit, and have different IDs"))

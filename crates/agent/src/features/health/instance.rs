@@ -2,11 +2,13 @@
 //!
 //! Invariant: it is healthy only while all of them pass.
 
+use super::announcement::Entry;
 use super::check::{Check, CheckOutcome};
 use super::saved::{SavedResult, SavedService};
 use crate::cx::Cx;
 use crate::cx::child::Command;
 use std::net::IpAddr;
+use std::sync::Arc;
 use villein_config::entry::service::{ServiceRule, Source};
 use villein_core::time::Instant;
 use villein_model::service::State;
@@ -18,19 +20,39 @@ const INSTANCE_FAILURE: usize = 80;
 
 #[derive(Debug)]
 pub(super) struct LocalService {
-    pub(super) rule: ServiceRule,
+    pub(super) rule: Arc<ServiceRule>,
     /// One for each check of the rule, so at least one.
     pub(super) checks: Vec<Check>,
     /// Whether the end of a drain waits for it: it was not failing when the drain began.
     pub(super) is_expected: bool,
     /// The label of the one instance that it and its twins are.
     pub(super) instance_label: String,
+    /// `None` until it has been announced with this rule.
+    pub(super) announced: Option<Box<Announced>>,
+}
+
+/// How an instance was last announced.
+#[derive(Debug)]
+pub(super) struct Announced {
+    condition: Condition,
+    /// For a twin, the entry of all twins while this one speaks for them.
+    pub(super) entry: Entry,
+    /// The further entry of a twin.
+    pub(super) twin_entry: Option<Entry>,
+}
+
+/// What checks and drains add to the endpoint of a rule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Condition {
+    state: State,
+    has_warning: bool,
+    failure: Option<String>,
 }
 
 impl LocalService {
     /// Only the verdict is stored. Each check has it until its own first result.
     pub(super) fn new(
-        rule: ServiceRule,
+        rule: Arc<ServiceRule>,
         stored: &[SavedService],
         boot: Option<&str>,
         now: Instant,
@@ -48,13 +70,13 @@ impl LocalService {
             check.has_siblings = rule.checks.len() > 1;
         }
         let is_expected = !checks.iter().any(Check::is_failing);
-        LocalService { is_expected, instance_label: instance_label(&rule), rule, checks }
+        LocalService { is_expected, instance_label: instance_label(&rule), rule, checks, announced: None }
     }
 
     /// The same instance with another rule. At another place, or in another run of its container, it is new.
     pub(super) fn changed(
         mut self,
-        rule: ServiceRule,
+        rule: Arc<ServiceRule>,
         abandoned: &mut Vec<Command>,
         now: Instant,
     ) -> LocalService {
@@ -81,7 +103,16 @@ impl LocalService {
             removed.abandon(abandoned);
         }
         self.is_expected |= has_moved && rule.source != Source::File;
-        LocalService { instance_label: instance_label(&rule), rule, ..self }
+        LocalService { instance_label: instance_label(&rule), rule, announced: None, ..self }
+    }
+
+    /// Gives it another ID, and keeps the results of its checks.
+    pub(super) fn rename(&mut self, id: &str) {
+        id.clone_into(&mut Arc::make_mut(&mut self.rule).endpoint.id);
+        for check in &mut self.checks {
+            check.rename(self.rule.endpoint.label());
+        }
+        self.announced = None;
     }
 
     pub(super) fn follow_reports(&mut self, abandoned: &mut Vec<Command>, cx: &mut Cx<'_>) {
@@ -104,11 +135,16 @@ impl LocalService {
 
     /// The check that decides its health, or else the one that is closest to failing.
     pub(super) fn worst(&self) -> &Check {
-        let rank = |check: &&Check| {
+        let rank = |check: &Check| {
             let has_failed = check.last.as_ref().map(|last| last.outcome != CheckOutcome::Passing);
             (check.is_failing(), check.status(), check.is_flapping(), has_failed)
         };
-        self.checks.iter().rev().max_by_key(rank).expect("an instance has a check")
+        // Most instances have one check, and `max_by_key` would rank even that.
+        self.checks
+            .iter()
+            .rev()
+            .max_by(|one, other| rank(one).cmp(&rank(other)))
+            .expect("an instance has a check")
     }
 
     pub(super) fn health(&self) -> State {
@@ -132,17 +168,45 @@ impl LocalService {
 
     /// What other hosts are to see of it.
     pub(super) fn announce(&self, state: State) -> Endpoint {
-        let (mut endpoint, worst) = (self.rule.endpoint.clone(), self.worst());
-        endpoint.service.state = state;
-        match worst.status() {
-            Status::Warning => drop(endpoint.service.tags.insert(WARNING_TAG.into(), "true".into())),
-            Status::Critical if state == State::Drained || worst.has_siblings && worst.is_failing() => {
-                let which = if worst.has_siblings { &worst.rule.identity.caption() } else { "the check" };
-                let what = if worst.is_failing() { "fails" } else { "has not passed yet" };
-                endpoint.failure =
-                    Some(format!("{} {what}", &which[..which.floor_char_boundary(INSTANCE_FAILURE)]));
-            }
-            Status::Passing | Status::Critical => {}
+        self.endpoint_in(self.condition(state))
+    }
+
+    /// Makes its entries again, if it has changed since it was last announced.
+    pub(super) fn update_entries(&mut self, state: State) {
+        let condition = self.condition(state);
+        if self.announced.as_ref().is_some_and(|announced| announced.condition == condition) {
+            return;
+        }
+
+        let endpoint = self.endpoint_in(condition.clone());
+        let (entry, twin_entry) = match &self.rule.twin {
+            Some(twin) => (twin.shared_entry(endpoint.clone()), Some(twin.own_entry(endpoint))),
+            None => (endpoint, None),
+        };
+        let announced =
+            Announced { condition, entry: Entry::new(entry), twin_entry: twin_entry.map(Entry::new) };
+        self.announced = Some(Box::new(announced));
+    }
+
+    fn condition(&self, state: State) -> Condition {
+        let worst = self.worst();
+        let status = worst.status();
+
+        let needs_reason = state == State::Drained || worst.has_siblings && worst.is_failing();
+        let failure = (status == Status::Critical && needs_reason).then(|| {
+            let which = if worst.has_siblings { &worst.rule.identity.caption() } else { "the check" };
+            let what = if worst.is_failing() { "fails" } else { "has not passed yet" };
+            format!("{} {what}", &which[..which.floor_char_boundary(INSTANCE_FAILURE)])
+        });
+        Condition { state, has_warning: status == Status::Warning, failure }
+    }
+
+    fn endpoint_in(&self, condition: Condition) -> Endpoint {
+        let mut endpoint = self.rule.endpoint.clone();
+        endpoint.service.state = condition.state;
+        endpoint.failure = condition.failure;
+        if condition.has_warning {
+            endpoint.service.tags.insert(WARNING_TAG.into(), "true".into());
         }
         endpoint
     }

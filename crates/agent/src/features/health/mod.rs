@@ -92,7 +92,7 @@ pub(crate) struct Health {
     /// The announced markers of the instances with `may_fail`.
     may_fail: Vec<Marker>,
     /// The states of single checks that were last passed on.
-    check_states: Vec<CheckState>,
+    check_states: Vec<Arc<CheckState>>,
     /// Services for which there is no room.
     excess: Option<Excess>,
     /// Whether checks run: the agent has started, and does not leave.

@@ -17,7 +17,6 @@ use villein_model::marker;
 use villein_model::out_of_service::Reason;
 use villein_model::problem::listed;
 use villein_model::service::State;
-use villein_model::service::check_state::CheckState;
 use villein_model::service::endpoint::Endpoint;
 
 /// State of this host, its checks and its services.
@@ -146,17 +145,6 @@ impl<'a> Report<'a> {
     pub(crate) fn service_rules(self) -> impl Iterator<Item = (&'a str, &'a CheckRule)> {
         let instances = self.0.services.instances();
         instances.flat_map(|local| local.checks.iter().map(|check| (&*local.instance_label, &check.rule)))
-    }
-
-    /// The checks of all instances, and those of the host that clients have registered.
-    pub(crate) fn check_states(self) -> impl Iterator<Item = CheckState> {
-        let drain = self.0.drain.as_ref().and_then(|saved| CheckState::of_drain(None, &saved.reason));
-        self.0
-            .checks
-            .registered()
-            .filter_map(|check| check.state(None))
-            .chain(drain)
-            .chain(self.0.services.check_states())
     }
 
     /// Whether the host is out of service on purpose, so that its services may well be stopped.

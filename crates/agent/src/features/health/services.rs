@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::announcement::Entry;
 use super::check::Check;
 use super::drains::{Drains, Expiry, applies, covers, target_of};
 use super::forecast::first_state;
@@ -41,8 +42,10 @@ impl Services {
         boot: Option<&str>,
         now: Instant,
     ) -> Services {
-        let all =
-            rules.iter().map(|rule| LocalService::new(rule.clone(), &saved.services, boot, now)).collect();
+        let all = rules
+            .iter()
+            .map(|rule| LocalService::new(Arc::new(rule.clone()), &saved.services, boot, now))
+            .collect();
         let is_unclaimed =
             |saved: &&SavedService| !rules.iter().any(|rule| rule.endpoint.label() == saved.name);
         let unclaimed = saved
@@ -79,7 +82,7 @@ impl Services {
         let known = self.all.iter().map(|local| &local.rule).filter(|rule| rule.source != Source::File);
         let mut others = match discovered {
             Some(rules) => rules.to_vec(),
-            None => known.cloned().map(Arc::new).collect(),
+            None => known.cloned().collect(),
         };
         others.retain(|rule| !rule.is_shadowed_by(files));
         let stored = self.unclaimed.take_if(|_| discovered.is_some()).unwrap_or_default();
@@ -87,11 +90,13 @@ impl Services {
 
         let mut before = VecDeque::from(std::mem::take(&mut self.all));
         self.all.reserve(files.len() + others.len());
-        for rule in files.iter().chain(others.iter().map(|rule| &**rule)) {
-            let mut local = match take_predecessor(&mut before, rule) {
-                Some(local) if local.rule == *rule => local,
-                Some(local) => local.changed(rule.clone(), abandoned, cx.clock.now),
-                None => LocalService::new(rule.clone(), &stored, boot, cx.clock.now),
+        for rule in files.iter().cloned().map(Arc::new).chain(others) {
+            let mut local = match take_predecessor(&mut before, &rule) {
+                Some(local) if Arc::ptr_eq(&local.rule, &rule) || local.rule == rule => {
+                    LocalService { rule, ..local }
+                }
+                Some(local) => local.changed(rule, abandoned, cx.clock.now),
+                None => LocalService::new(rule, &stored, boot, cx.clock.now),
             };
             local.follow_reports(abandoned, cx);
             self.all.push(local);
@@ -104,7 +109,7 @@ impl Services {
 
     pub(super) fn match_drains(&mut self, cx: &Cx<'_>) {
         let complete = self.is_complete().then(|| Now::of(cx));
-        self.drains.follow(&self.all.iter().map(|local| &local.rule), complete);
+        self.drains.follow(&self.all.iter().map(|local| &*local.rule), complete);
     }
 
     /// Lets the health of a container follow `docker rename`.
@@ -113,8 +118,7 @@ impl Services {
         for local in &mut self.all {
             let Some(new) = run_of(&local.rule).and_then(|run| running.get(&run)) else { continue };
             if new.endpoint.id != local.rule.endpoint.id {
-                local.rule.endpoint.id.clone_from(&new.endpoint.id);
-                local.checks.iter_mut().for_each(|check| check.rule.name = new.endpoint.label());
+                local.rename(&new.endpoint.id);
             }
         }
     }
@@ -147,15 +151,19 @@ impl Services {
         })
     }
 
-    pub(super) fn check_states(&self) -> impl Iterator<Item = CheckState> {
+    /// Adds the states of all checks, and those of the drains that have a reason.
+    pub(super) fn add_check_states(&mut self, states: &mut Vec<Arc<CheckState>>) {
         let explained: Vec<_> =
             self.drains.iter().filter(|(_, saved)| saved.reason.text().is_some()).collect();
-        self.all.iter().flat_map(move |local| {
+        for local in &mut self.all {
             let instance = Some(&local.rule.endpoint);
+            states.extend(local.checks.iter_mut().filter_map(|check| check.state(instance)));
+
             let drain = explained.iter().find(|(target, saved)| applies(target, saved.kind, &local.rule));
-            let drain = drain.and_then(|(_, saved)| CheckState::of_drain(instance, &saved.reason));
-            local.checks.iter().filter_map(move |check| check.state(instance)).chain(drain)
-        })
+            states.extend(
+                drain.and_then(|(_, saved)| CheckState::of_drain(instance, &saved.reason)).map(Arc::new),
+            );
+        }
     }
 
     pub(super) fn undrained(&self) -> impl Iterator<Item = &LocalService> {
@@ -164,33 +172,39 @@ impl Services {
 
     /// The ports on which sockets of this host must listen. A container's may be forwarded by the firewall.
     pub(super) fn ports(&self) -> Vec<u16> {
-        let own = self.all.iter().map(|local| &local.rule).filter(|rule| has_own_socket(rule));
+        let own = self.all.iter().map(|local| &*local.rule).filter(|rule| has_own_socket(rule));
         own.map(|rule| rule.endpoint.service.port).collect()
     }
 
-    /// All instances as others are to see them.
-    pub(super) fn announced(&self) -> impl Iterator<Item = Endpoint> {
-        self.entries().map(|(endpoint, _)| endpoint)
+    /// Brings the entries of all instances in line with their checks and drains.
+    pub(super) fn update_entries(&mut self) {
+        for at in 0..self.all.len() {
+            let state = self.state(&self.all[at]);
+            self.all[at].update_entries(state);
+        }
+    }
+
+    /// All instances as others are to see them, since the last [`update_entries`](Services::update_entries).
+    pub(super) fn announced(&self) -> impl Iterator<Item = &Entry> {
+        self.entries().map(|(entry, _)| entry)
     }
 
     /// The labels of those that have `may_fail`.
     pub(super) fn with_may_fail(&self) -> impl Iterator<Item = String> {
-        self.instances().map(|local| &local.rule).filter(|rule| rule.may_fail).map(|rule| match &rule.twin {
+        self.instances().map(|local| &*local.rule).filter(|rule| rule.may_fail).map(|rule| match &rule.twin {
             Some(twin) => twin.shared_entry(rule.endpoint.clone()).label(),
             None => rule.endpoint.label(),
         })
     }
 
     /// The announced instances, each with its rule. Those of single twins come last, so that they are the first to lack room.
-    fn entries(&self) -> impl Iterator<Item = (Endpoint, &ServiceRule)> {
-        let shared = self.instances().map(|local| match &local.rule.twin {
-            Some(twin) => (twin.shared_entry(self.announce(local)), &local.rule),
-            None => (self.announce(local), &local.rule),
-        });
-        let of_twins = self.all.iter().filter_map(|local| {
-            let twin = local.rule.twin.as_ref()?;
-            Some((twin.own_entry(self.announce(local)), &local.rule))
-        });
+    fn entries(&self) -> impl Iterator<Item = (&Entry, &ServiceRule)> {
+        let shared =
+            self.instances().filter_map(|local| Some((&local.announced.as_ref()?.entry, &*local.rule)));
+        let of_twins = self
+            .all
+            .iter()
+            .filter_map(|local| Some((local.announced.as_ref()?.twin_entry.as_ref()?, &*local.rule)));
         shared.chain(of_twins)
     }
 
@@ -211,7 +225,7 @@ impl Services {
             };
 
             let mut endpoint = match known {
-                Some(local) if local.rule == *rule => local.announce(state),
+                Some(local) if *local.rule == *rule => local.announce(state),
                 _ => rule.endpoint.clone(),
             };
             endpoint.service.state = state;
@@ -220,7 +234,7 @@ impl Services {
 
         let kept =
             self.entries().filter(|(_, rule)| rule.source != Source::File && !rule.is_shadowed_by(rules));
-        all.extend(kept.map(|(endpoint, _)| endpoint));
+        all.extend(kept.map(|(entry, _)| entry.endpoint.clone()));
         all
     }
 
@@ -237,11 +251,12 @@ impl Services {
 
     /// Those of them that the tag carries if it has room.
     pub(super) fn for_tag(&self) -> Vec<Endpoint> {
-        let ids: BTreeSet<&str> = for_tag(self.all.iter().map(|local| &local.rule))
+        let configured = self.all.iter().take_while(|local| local.rule.source == Source::File);
+        let ids: BTreeSet<&str> = for_tag(configured.clone().map(|local| &*local.rule))
             .into_iter()
             .map(|rule| &*rule.endpoint.id)
             .collect();
-        let chosen = self.all.iter().filter(|local| ids.contains(&*local.rule.endpoint.id));
+        let chosen = configured.filter(|local| ids.contains(&*local.rule.endpoint.id));
         chosen.map(|local| self.announce(local)).collect()
     }
 
@@ -356,7 +371,7 @@ impl Services {
     }
 
     fn unknown(&self, target: &Text) -> String {
-        let rules = self.all.iter().map(|local| &local.rule);
+        let rules = self.all.iter().map(|local| &*local.rule);
         let (kind, name, known): (_, _, BTreeSet<&str>) = match target.strip_prefix(&[INSTANCE_MARK as u8]) {
             Some(id) => ("instance", id, rules.map(ServiceRule::instance_id).collect()),
             None => ("service", &**target, rules.map(|rule| &*rule.endpoint.service.name).collect()),
@@ -402,7 +417,11 @@ impl Services {
 }
 
 /// Takes out the instance that has the label of this rule. Instances keep their order, so it is usually the first.
-fn take_predecessor(all: &mut VecDeque<LocalService>, rule: &ServiceRule) -> Option<LocalService> {
+fn take_predecessor(all: &mut VecDeque<LocalService>, rule: &Arc<ServiceRule>) -> Option<LocalService> {
+    if let Some(unchanged) = all.pop_front_if(|local| Arc::ptr_eq(&local.rule, rule)) {
+        return Some(unchanged);
+    }
+
     let has_label = |local: &LocalService| local.label() == rule.checks[0].name;
     // A container may have been renamed to the name of one that has just gone.
     let same_run = all.iter().position(|local| has_label(local) && run_of(&local.rule) == run_of(rule));

@@ -232,8 +232,9 @@ fn health_and_drain_follow_a_renamed_container() {
     let target = format!("{INSTANCE_MARK}a").into();
     health.handle(Input::DrainService(CLIENT, &target, Some(Drain { until: None })), &mut test.cx());
     health.handle(Input::Discovered(&[container("a", 2), container("a.old", 1)]), &mut test.cx());
-    let states: Vec<_> = health.services.announced().map(|one| (one.id, one.service.state)).collect();
-    assert_eq!(states, [("a".to_owned(), State::Well), ("a.old".to_owned(), State::Drained)]);
+    let announced = health.services.announced().map(|one| &one.endpoint);
+    let states: Vec<_> = announced.map(|one| (&*one.id, one.service.state)).collect();
+    assert_eq!(states, [("a", State::Well), ("a.old", State::Drained)]);
 }
 
 #[test]
@@ -264,7 +265,7 @@ fn while_docker_is_away_a_check_only_takes_a_container_out() {
         });
         let id = probes.last().expect("the check has started");
         health.handle(Input::Child(id, &ChildStatus::Exited(status), b""), &mut test.cx());
-        assert_eq!(health.services.announced().next().map(|one| one.service.state), Some(expected));
+        assert_eq!(health.services.announced().next().map(|one| one.endpoint.service.state), Some(expected));
         test.advance(EVERY);
     }
 }

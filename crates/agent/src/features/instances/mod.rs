@@ -131,7 +131,7 @@ pub(crate) enum Input<'a> {
     /// The last instances of these services are about to be removed on purpose.
     Retire(&'a [String]),
     /// These are the states of single checks now.
-    CheckStates(&'a [CheckState]),
+    CheckStates(&'a [Arc<CheckState>]),
     File(FileId, Result<Option<FileContents>, &'a str>),
     /// Bytes of the response of Docker with this number.
     DockerData(u64, &'a [u8]),
@@ -246,7 +246,7 @@ impl Instances {
     }
 
     /// A registration without checks is always healthy again once its port has been open.
-    fn confirm_open_ports(&mut self, states: &[CheckState]) {
+    fn confirm_open_ports(&mut self, states: &[Arc<CheckState>]) {
         for (id, one) in self.registrations.iter_mut().filter(|(_, one)| one.awaits_port()) {
             if states.iter().any(|state| state.status == Status::Passing && state.instance == *id) {
                 one.is_unconfirmed = false;

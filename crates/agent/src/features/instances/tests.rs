@@ -214,7 +214,7 @@ fn consul_registration_outlasts_a_boot_and_awaits_its_port() {
     let check = only_check(&restarted);
     assert_eq!(check.method, Method::Listens(80));
 
-    restarted.give(Input::CheckStates(&[CheckState {
+    restarted.give(Input::CheckStates(&[Arc::new(CheckState {
         service: "web".to_owned(),
         instance: "a".to_owned(),
         identity: check.identity,
@@ -222,7 +222,7 @@ fn consul_registration_outlasts_a_boot_and_awaits_its_port() {
         schedule: None,
         status: Status::Passing,
         output: String::new(),
-    }]));
+    })]));
     assert_eq!(only_check(&restarted).method, Method::Nothing, "it is as it was registered");
 }
 

@@ -5,6 +5,7 @@
 //! `villein register`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::Instances;
 use super::admission::{has_room, place};
@@ -198,7 +199,7 @@ impl Instances {
     }
 
     /// Takes note of the instances that fail. A check that awaits its first result says nothing, as in a burst of registrations.
-    pub(super) fn note_failures(&mut self, states: &[CheckState]) {
+    pub(super) fn note_failures(&mut self, states: &[Arc<CheckState>]) {
         self.failing =
             states.iter().filter(|state| state.has_failed()).map(|state| state.instance.clone()).collect();
     }

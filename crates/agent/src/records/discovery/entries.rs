@@ -19,7 +19,7 @@ pub(crate) struct Entries {
     /// By host, and by the fingerprint of a [`Part`].
     hosts: BTreeMap<Text, Arc<BTreeMap<u64, u64>>>,
     /// The checks of this host with their indexes, by the ID of their instance.
-    own: Arc<BTreeMap<String, Vec<(CheckState, u64)>>>,
+    own: Arc<BTreeMap<String, Vec<(Arc<CheckState>, u64)>>>,
 }
 
 /// An entry that belongs to a host. Instances are named by their IDs.
@@ -38,7 +38,7 @@ pub(crate) enum Part<'a> {
 #[derive(Debug)]
 pub(super) struct ChangedChecks<'a> {
     instance: String,
-    now: &'a [CheckState],
+    now: &'a [Arc<CheckState>],
 }
 
 impl Part<'_> {
@@ -68,7 +68,7 @@ impl Entries {
 
     /// The checks of an instance on this host, or with an empty ID those of the host, each with its index.
     pub(crate) fn own_checks(&self, instance: &str) -> impl Iterator<Item = (&CheckState, u64)> + use<'_> {
-        self.own.get(instance).into_iter().flatten().map(|(state, index)| (state, self.first.max(*index)))
+        self.own.get(instance).into_iter().flatten().map(|(state, index)| (&**state, self.first.max(*index)))
     }
 
     pub(super) fn on_change(&mut self, change: &Change<'_>, index: u64) {
@@ -111,12 +111,12 @@ impl Entries {
         }
     }
 
-    fn find(&self, state: &CheckState) -> Option<&(CheckState, u64)> {
+    fn find(&self, state: &CheckState) -> Option<&(Arc<CheckState>, u64)> {
         self.own.get(&state.instance)?.iter().find(|(old, _)| old.is_like(state))
     }
 
     /// The instances that have other checks now. The states of one instance follow each other.
-    pub(super) fn changed_checks<'a>(&self, states: &'a [CheckState]) -> Vec<ChangedChecks<'a>> {
+    pub(super) fn changed_checks<'a>(&self, states: &'a [Arc<CheckState>]) -> Vec<ChangedChecks<'a>> {
         let mut changed = Vec::new();
         let mut remaining = 0;
         for now in states.chunk_by(|one, other| one.instance == other.instance) {
@@ -139,13 +139,13 @@ impl Entries {
     /// The services that an instance belongs to before and after its change.
     pub(super) fn services_of<'a>(&'a self, changed: &'a ChangedChecks<'a>) -> impl Iterator<Item = &'a str> {
         let before = self.own_checks(&changed.instance).map(|(state, _)| state);
-        before.chain(changed.now).map(|state| &*state.service)
+        before.chain(changed.now.iter().map(|state| &**state)).map(|state| &*state.service)
     }
 
     pub(super) fn on_checks(&mut self, changed: Vec<ChangedChecks<'_>>, index: u64) {
         for ChangedChecks { instance, now } in changed {
             let indexed =
-                |state: &CheckState| self.find(state).cloned().unwrap_or_else(|| (state.clone(), index));
+                |state: &Arc<CheckState>| self.find(state).cloned().unwrap_or_else(|| (state.clone(), index));
             let checks: Vec<_> = now.iter().map(indexed).collect();
 
             let own = Arc::make_mut(&mut self.own);

@@ -204,7 +204,7 @@ impl Index {
     }
 
     /// Takes the states of this host's single checks.
-    pub(crate) fn on_checks(&mut self, states: &[CheckState], unix_seconds: i64) {
+    pub(crate) fn on_checks(&mut self, states: &[Arc<CheckState>], unix_seconds: i64) {
         let changed = self.entries.changed_checks(states);
         if self.last > 0 {
             let services = changed.iter().flat_map(|one| self.entries.services_of(one));

@@ -99,8 +99,9 @@ impl Host {
     fn with(&mut self, rules: &[ServiceRule]) -> String {
         let rules: Vec<_> = rules.iter().cloned().map(Arc::new).collect();
         self.give(Input::Discovered(&rules));
-        let drained = self.health.services.announced().filter(|one| one.service.state == State::Drained);
-        drained.map(|one| one.id).collect::<Vec<_>>().join(" ")
+        let announced = self.health.services.announced().map(|one| &one.endpoint);
+        let drained = announced.filter(|one| one.service.state == State::Drained);
+        drained.map(|one| &*one.id).collect::<Vec<_>>().join(" ")
     }
 }
 
