@@ -110,7 +110,7 @@ fn guides_to_members_and_events_print_what_they_show() {
     }
     let mut console = form_cluster();
 
-    let sessions = host_sessions(&page("docs/guides/events.md"));
+    let sessions = host_sessions(&page("docs/guides/members.md ## Events and queries"));
     let [handler, event, result, responder, query] = &sessions[..] else {
         panic!("each session needs a test")
     };
@@ -121,7 +121,7 @@ fn guides_to_members_and_events_print_what_they_show() {
     console.paste(responder);
     console.paste(query);
 
-    let guide = page("docs/guides/members.md");
+    let guide = page("docs/guides/members.md ## Members and tags");
     let sessions = host_sessions(&guide);
     let [list, tag, select, handler, leave, result] = &sessions[..] else {
         panic!("each session needs a test")

@@ -9,7 +9,7 @@ use villein_model::drain::FINAL_PAUSE;
 pub(super) const WEB: [&str; 2] = ["web1", "web2"];
 
 pub(super) fn list_hosts(cluster: &Cluster) {
-    let mut guide = cluster.guide("guides/hosts-file.md");
+    let mut guide = cluster.guide("guides/members.md ## Host names");
     let [file] = guide.blocks("json");
     let result = guide.next("/etc/hosts");
     cluster.configure(&result.host, &guide.span("/etc/villein/"), &file);
