@@ -13,7 +13,7 @@ use super::container::{Container, listed};
 use super::instance::LocalInstance;
 use super::planner::{Action, Step};
 use super::rollout::{CHECKED, Goal, Rollout};
-use super::{POLL, dependents, docker, failure, report};
+use super::{dependents, docker, failure, poll_pause, report};
 use villein_client::{Failure, Outcome};
 
 /// Longest wait for the next check of a dependent. If its interval is longer, its last result counts.
@@ -176,7 +176,7 @@ impl<W: Write> Rollout<'_, W> {
             let mut unchecked = self.instances(&kept)?;
             unchecked.retain(|one| one.health.gets_traffic() && one.last_check.is_some());
             while !unchecked.is_empty() && began.elapsed() < NEXT_CHECK {
-                thread::sleep(POLL);
+                thread::sleep(poll_pause(began.elapsed()));
                 let now = self.instances(&kept)?;
                 unchecked
                     .retain(|old| now.iter().any(|one| one.id == old.id && one.last_check == old.last_check));
@@ -200,7 +200,7 @@ impl<W: Write> Rollout<'_, W> {
                 };
                 return Err(failure(unhealthy.into_iter().map(describe).collect::<Vec<_>>().join("\n")));
             }
-            thread::sleep(POLL);
+            thread::sleep(poll_pause(began.elapsed()));
         }
     }
 

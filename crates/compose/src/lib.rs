@@ -36,8 +36,11 @@ use villein_rpc::Text;
 
 const NO_DOCKER: &str = "The agent is not connected to Docker: set \"docker\": true in its configuration, or see 'villein doctor'.";
 
-/// Pause between two looks at containers or at the agent.
+/// Longest pause between two looks at containers or at the agent.
 const POLL: Duration = Duration::from_millis(500);
+
+/// The shortest such pause. A look at containers runs `docker` twice, which competes with those that start.
+const POLL_MIN: Duration = Duration::from_millis(50);
 
 /// The project, and what may be done to it.
 #[derive(Debug)]
@@ -74,6 +77,11 @@ pub struct Options {
     pub strict: bool,
     /// The agent on this host.
     pub rpc: AgentAddress,
+}
+
+/// Pause before the next look of a wait that has lasted this long.
+fn poll_pause(waited: Duration) -> Duration {
+    (waited / 5).clamp(POLL_MIN, POLL)
 }
 
 fn failure(message: impl AsRef<str>) -> Failure {

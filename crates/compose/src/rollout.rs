@@ -23,7 +23,7 @@ use super::orphans::Orphans;
 use super::planner::{Action, Planner, Step};
 use super::project::Project;
 use super::warnings::Warnings;
-use super::{NO_DOCKER, POLL, docker, failure, forced, report, restore};
+use super::{NO_DOCKER, docker, failure, forced, poll_pause, report, restore};
 use crate::Options;
 
 pub(super) struct Rollout<'a, W> {
@@ -387,7 +387,7 @@ impl<W: Write> Rollout<'_, W> {
                 let reason = self.agent.reason(&id).map_or_default(|why| format!(": {why}"));
                 return Err(failure(format!("{id} is {state}{after}{reason}")));
             }
-            thread::sleep(POLL);
+            thread::sleep(poll_pause(began.elapsed()));
         }
         Ok(())
     }
