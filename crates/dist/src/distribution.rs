@@ -249,7 +249,7 @@ mod tests {
     fn links_follow_relocated_file() {
         let moved = |name, text: &[u8]| relink(name, text, "CHANGELOG.md", "NEWS.md.gz");
         assert_eq!(moved("README.md", b"[CHANGELOG.md](CHANGELOG.md)"), b"[CHANGELOG.md](NEWS.md.gz)");
-        assert_eq!(moved("docs/guides/dns.md", b"[a](../../CHANGELOG.md#b)"), b"[a](../../NEWS.md.gz#b)");
+        assert_eq!(moved("docs/guides/hosts.md", b"[a](../../CHANGELOG.md#b)"), b"[a](../../NEWS.md.gz#b)");
         assert_eq!(moved("a.png", b"\xff](CHANGELOG.md)"), b"\xff](CHANGELOG.md)");
     }
 

@@ -269,7 +269,7 @@ problems! {
         FilterSeesOneHost = "filter-sees-one-host": Info, SETTINGS, Part("the Consul API"), [partial_filter], has_own_alert: true;
     }
     "Sites" {
-        /// A [site check](../guides/site-checks.md) fails. This is a warning while it fails only intermittently. If many sites of a
+        /// A [site check](../guides/monitoring.md#site-checks) fails. This is a warning while it fails only intermittently. If many sites of a
         /// check with a `tag` fail together, they share one problem, which has the name of that check.
         SiteDown = "site-down": Critical | Warning, SITE, Site,
             [site_that_answered, failing_site, redirecting_site, refusing_site, erring_site, site_without_text, compressed_site, site_with_tls_error,
@@ -355,7 +355,7 @@ problems! {
         /// A duty has [lost its last standby](duties.md#a-lost-standby), so it cannot fail over.
         DutyNoStandby = "duty-no-standby": Warning, STANDBY, Duty, [lost_standby, no_standby, no_elected_standby],
             scope: Remote, causes: NO_STANDBY, repair: Repair::DutyHasStandby;
-        /// The hosts of a duty have [different floating addresses](duties.md#hosts-with-different-addresses), so a
+        /// The hosts of a duty have [different floating addresses](duties.md#floating-addresses), so a
         /// failover would change the addresses that answer.
         DutyAddressesDiffer = "duty-addresses-differ": Warning, STANDBY, Duty, [differing_addresses],
             scope: Cluster, maintenance: Never, has_own_alert: true, repair: Repair::DutyHasStandby;
@@ -372,18 +372,18 @@ problems! {
         /// the duty has a leader. The network port of either host may be dead.
         DutyAddressUnreachable = "duty-address-unreachable": Warning, DUTY, Duty, [unreachable_address],
             has_own_alert: true, repair: Repair::Unknowable;
-        /// A duty with `start` has [run on two hosts at once](../guides/two-hosts.md#run-start-again-after-a-partition), and has
+        /// A duty with `start` has [run on two hosts at once](duties.md#run-start-again-after-a-partition), and has
         /// neither `start_after_overlap` nor a `leader_check`. The problem stays until you dismiss it.
         DutyOverlapped = "duty-overlapped": Warning, DUTY, Duty, [overlapped_duty],
             has_own_alert: true, repair: Repair::Unknowable;
-        /// A [lock](../guides/locks.md) holds the lease of a duty, on a host that does not offer the duty.
+        /// A [lock](../guides/failover.md#distributed-locks) holds the lease of a duty, on a host that does not offer the duty.
         DutyLocked = "duty-locked": Critical, DUTY, Duty, [locked_duty], scope: Remote, repair: Repair::DutyHasLeader;
         /// A host cannot stop a duty, so it keeps the lease.
         DutyStuck = "duty-stuck": Critical, STUCK, Duty, [stuck_duty], maintenance: Never;
         /// The guard of a duty's leader does not respond.
         DutyUnsupervised = "duty-unsupervised": Critical, STUCK, Duty, [hung_guard],
             causes: &[SameHostAndDuty(Code::DutyStuck)], maintenance: Never, has_own_alert: true;
-        /// Several hosts lead a duty [without a quorum](../guides/two-hosts.md), because they do not hear each other.
+        /// Several hosts lead a duty [without a quorum](../guides/failover.md#failover-on-two-hosts), because they do not hear each other.
         DutySeveralLeaders = "duty-several-leaders": Critical, CONFLICT, Duty, [several_leaders],
             scope: Remote, maintenance: Never, has_own_alert: true;
         /// The hosts of a duty disagree about its setting `quorum`.
@@ -449,7 +449,7 @@ problems! {
         /// [`bootstrap_expect`](../guides/provisioning.md) is still waiting. This is critical on a host with duties.
         StoreAwaited = "store-awaited": Warning | Critical, VOTERS, Host, [awaited_store],
             maintenance: OfBootstrap, has_own_alert: true;
-        /// The store has reached 80 % of a [limit](../guides/key-value-store.md#limits). This is critical once tokens cannot write.
+        /// The store has reached 80 % of a [limit](store.md#limits). This is critical once tokens cannot write.
         StoreFull = "store-full": Warning | Critical, STORE, Part("the store"), [full_store, many_sessions],
             scope: Cluster, maintenance: Never, repair: Repair::StoreCommits;
         /// A file or a client has read a value below an [encrypted prefix](../guides/secrets.md) that this host cannot decrypt or
@@ -458,10 +458,10 @@ problems! {
             [unverified_value, plain_value, unknown_value_key, missing_value_key], has_own_alert: true;
         /// An encrypted prefix has `accept_plain`, so its [conversion](../guides/secrets.md#convert-an-existing-prefix) is not finished.
         PlainValuesAccepted = "plain-values-accepted": Warning, STORE, Described, [unfinished_conversion], has_own_alert: true;
-        /// A host has refused to store a plain value, because it [lacks the setting](../guides/secrets.md#a-host-without-the-setting) for a
+        /// A host has refused to store a plain value, because it [lacks the setting](store.md#encrypted-values) for a
         /// prefix that another host encrypts. The problem ends with that setting, or an hour after the last refusal.
         EncryptedPrefixMissing = "encrypted-prefix-missing": Warning, STORE, Described, [missing_prefix], has_own_alert: true;
-        /// [Copies of the store have differed](store.md#copies-that-differ). The problem stays until you dismiss it.
+        /// [Copies of the store have differed](../guides/voters.md#copies-that-differ). The problem stays until you dismiss it.
         StoreDiverged = "store-diverged": Critical, VOTERS, Part("the copies of the store"), [diverged_store],
             maintenance: Never;
         /// Members of one cluster use different stores, so a duty can run twice.
