@@ -63,12 +63,16 @@ pub(super) struct Admission {
     pub(super) rejected: Vec<Rejection>,
     /// Whether an instance was rejected because the cluster is full, which other hosts can change.
     awaits_room: bool,
+    /// Whether the admitted instances are known to have no conflict with each other.
+    is_checked: bool,
 }
 
 /// What the instances so far have taken.
 #[derive(Default)]
 struct Taken<'a> {
     size: Size,
+    /// The IDs and places of the instances that may cause a conflict. The maps omit an instance that has none of them.
+    contested: BTreeSet<&'a Key>,
     /// The subject that has each ID.
     ids: BTreeMap<&'a Key, &'a str>,
     /// The instances by the IDs under which they are announced.
@@ -105,6 +109,11 @@ impl Footprint {
 
     fn id(&self) -> &str {
         &self.id.text
+    }
+
+    /// Two instances can conflict only if they share one of these.
+    fn claims(&self) -> [&Key; 3] {
+        [&self.id, &self.instance, &self.place]
     }
 }
 
@@ -164,16 +173,32 @@ impl Admission {
     pub(super) fn next(&self, candidates: &[Measured], cx: &Cx<'_>) -> Admission {
         let configured = configured(cx);
         let mut taken = Taken::default();
+        taken.contested.extend(configured.iter().flat_map(Footprint::claims));
+
+        let admitted = self.by_subject();
+        let (mut known, mut new) = (Vec::new(), Vec::new());
+        for candidate in candidates {
+            let Ok(one) = candidate else {
+                new.push(candidate);
+                continue;
+            };
+
+            // Instances that were admitted together, and have not changed since, cannot conflict with each other.
+            let before = admitted.get(&one.subject);
+            if !self.is_checked || before.is_none_or(|before| !Arc::ptr_eq(before, one)) {
+                taken.contested.extend(one.claims());
+            }
+            if before.is_some() {
+                known.push(candidate);
+            } else {
+                new.push(candidate);
+            }
+        }
+
         for one in &configured {
             taken.add(one);
         }
-
-        let subjects = self.subjects();
-        let (known, new): (Vec<&Measured>, Vec<&Measured>) = candidates
-            .iter()
-            .partition(|candidate| candidate.as_ref().is_ok_and(|one| subjects.contains(&one.subject)));
-
-        let mut next = Admission::default();
+        let mut next = Admission { is_checked: true, ..Admission::default() };
         let elsewhere = elsewhere(cx);
         for (position, &candidate) in known.iter().chain(&new).enumerate() {
             let one = match candidate {
@@ -228,15 +253,15 @@ impl Admission {
         self.admitted.len() == other.admitted.len() && self.admitted.iter().zip(&other.admitted).all(is_same)
     }
 
-    fn subjects(&self) -> BTreeSet<&Key> {
-        self.admitted.iter().map(|one| &one.subject).collect()
+    fn by_subject(&self) -> BTreeMap<&Key, &Arc<Footprint>> {
+        self.admitted.iter().map(|one| (&one.subject, one)).collect()
     }
 
     /// The room that the registration with this ID needs, together with the configuration and all that is admitted now.
     pub(super) fn demand(&self, candidates: &[Measured], id: &str, cx: &Cx<'_>) -> Size {
-        let subjects = self.subjects();
+        let admitted = self.by_subject();
         let wanted =
-            candidates.iter().flatten().filter(|one| one.id() == id || subjects.contains(&one.subject));
+            candidates.iter().flatten().filter(|one| one.id() == id || admitted.contains_key(&one.subject));
 
         let configured = configured(cx);
         let mut taken = Taken::default();
@@ -318,8 +343,12 @@ impl<'a> Taken<'a> {
     fn add(&mut self, one: &'a Footprint) {
         let growth = self.growth(one);
         self.size = self.size + growth;
-        self.ids.insert(&one.id, &one.subject.text);
 
+        // Twins are always recorded, because they share the room of one entry.
+        if one.rule.twin.is_none() && !one.claims().iter().any(|key| self.contested.contains(*key)) {
+            return;
+        }
+        self.ids.insert(&one.id, &one.subject.text);
         // Any number of workers can run on one host.
         if one.rule.endpoint.service.port > 0 {
             self.places.insert(&one.place, &one.instance);

@@ -308,6 +308,21 @@ fn registration_replaces_only_another_registration() {
 }
 
 #[test]
+fn reload_that_takes_the_place_or_the_id_of_an_unchanged_registration_displaces_it() {
+    let mut host = Host::start("{}", "1", None);
+    for (id, port) in [("a", 80), ("b", 81), ("c", 82)] {
+        assert_eq!(host.register(id, port, |_| {}), Ok(()));
+    }
+
+    let files = r#"{"services": [{"name": "WEB", "port": 80}, {"name": "db", "id": "c", "port": 1}]}"#;
+    for (json, expected) in [(files, "b"), ("{}", "a b c")] {
+        host.test.settings.dynamic.services = Settings::of_json(json).dynamic.services;
+        host.give(Input::Reload);
+        assert_eq!(host.ids(), expected);
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn the_limits_of_a_host_leave_room_for_its_configuration() {
     let mut host = Host::start(r#"{"services": [{"name": "db", "port": 80}]}"#, "1", None);
