@@ -30,7 +30,12 @@ impl Subject {
         // The verdict needs all hosts. Their answers then serve the explanation too.
         let cluster = client.status(Text::default())?;
         let service = Explanation::fetch(client, &account)?;
-        let duty = DutyState::fetch(client, &account, &cluster)?;
+        let mut duty = DutyState::fetch(client, &account, &cluster)?;
+
+        // A job's lock is free between its runs, although a voter may still list a host that has asked for it.
+        if service.as_ref().is_some_and(Explanation::is_job) {
+            duty.take_if(|duty| duty.is_free_lock());
+        }
         Ok((service.is_some() || duty.is_some()).then_some(Subject { service, duty, cluster }))
     }
 

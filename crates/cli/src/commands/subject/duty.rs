@@ -60,6 +60,10 @@ impl DutyState {
         self.lease.as_ref().is_some_and(|lease| !lease.holders.is_empty())
     }
 
+    pub(super) fn is_free_lock(&self) -> bool {
+        self.is_lock && !self.is_running()
+    }
+
     /// Its state as a sentence, which is not escaped.
     pub(super) fn summary(&self) -> String {
         let holders = self.lease.iter().flat_map(|lease| &lease.holders);

@@ -113,6 +113,11 @@ impl Explanation {
         }))
     }
 
+    /// Whether it is a job, whoever starts it.
+    pub(in crate::commands) fn is_job(&self) -> bool {
+        self.is_job || self.job.is_some()
+    }
+
     /// Whether the service is known to have no problem.
     pub(in crate::commands) fn is_well(&self) -> bool {
         self.problems.is_empty() && !self.is_stale
