@@ -18,6 +18,11 @@
 //! # Ok::<(), String>(())
 //! ```
 
+#![expect(
+    clippy::inline_always,
+    reason = "each input ticks every part, and the compiler leaves those calls in"
+)]
+
 pub mod agent;
 pub mod api;
 pub mod client;

@@ -69,7 +69,7 @@ macro_rules! parts {
             }
 
             /// Gives all parts an input, in the order of the list.
-            #[inline]
+            #[inline(always)]
             pub(super) fn broadcast(&mut self, input: Input<'_>, features: &mut Features, sources: &Sources, cx: &mut Cx<'_>) {
                 $(self.send(PartId::$name, input, features, sources, cx);)+
             }

@@ -16,6 +16,8 @@ pub(crate) trait Part {
     type Peers<'a>;
 
     /// Handles one input. A part that only remembers what the agent gives it needs none.
+    ///
+    /// Every input of the agent ends with a tick for each part. Inlining this method reduces that to the part's own tests.
     fn handle(&mut self, _input: Input<'_>, _peers: Self::Peers<'_>, _cx: &mut Cx<'_>) {}
 
     /// When it needs a [`Tick`](Input::Tick) at the latest.

@@ -203,7 +203,7 @@ impl Backends {
 impl Part for Backends {
     type Peers<'a> = Report<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, files: Self::Peers<'_>, cx: &mut Cx<'_>) {
         if let Input::Child(id, status, output) = input {
             return self.on_child(id, status, output, cx);

@@ -81,7 +81,7 @@ impl LocalState {
 impl Part for LocalState {
     type Peers<'a> = ();
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
         self.tls.handle(input, cx);
         self.config.handle(input, cx);

@@ -112,7 +112,7 @@ impl Sites {
 impl Part for Sites {
     type Peers<'a> = (&'a Features, &'a mut StoredHistory);
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, (features, history): Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Start | Input::Reload => self.configure(history, cx),

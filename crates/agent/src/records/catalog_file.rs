@@ -145,7 +145,7 @@ impl CatalogFile {
 impl Part for CatalogFile {
     type Peers<'a> = &'a mut ServiceEvents;
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, events: Self::Peers<'_>, cx: &mut Cx<'_>) {
         if let Input::File(id, result) = input {
             self.restored = self.on_file(id, result, events, cx);

@@ -260,7 +260,7 @@ impl CatchUp {
 impl Part for CatchUp {
     type Peers<'a> = &'a mut ServiceEvents;
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, events: Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Restore => self.start(events, cx),

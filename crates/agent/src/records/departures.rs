@@ -385,7 +385,7 @@ impl Departures {
 impl Part for Departures {
     type Peers<'a> = ();
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::File(id, result) => return self.on_file(id, result, cx),

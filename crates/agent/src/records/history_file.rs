@@ -113,7 +113,7 @@ impl StoredHistory {
 impl Part for StoredHistory {
     type Peers<'a> = ();
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Start => self.open(cx),

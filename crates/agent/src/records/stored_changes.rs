@@ -92,7 +92,7 @@ impl StoredChanges {
 impl Part for StoredChanges {
     type Peers<'a> = ();
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
         if !matches!(input, Input::Tick) || self.are_stored() {
             return;

@@ -489,7 +489,7 @@ impl Alerts {
 impl Part for Alerts {
     type Peers<'a> = (&'a mut StatusCollector, View<'a>);
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, (status, view): Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Start | Input::Reload => self.configure(cx),

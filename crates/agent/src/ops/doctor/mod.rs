@@ -425,7 +425,7 @@ impl Doctor {
 impl Part for Doctor {
     type Peers<'a> = ();
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Call(call, news) => self.on_call(call, news, cx),

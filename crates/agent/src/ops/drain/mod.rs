@@ -112,7 +112,7 @@ impl DrainBarrier {
 impl Part for DrainBarrier {
     type Peers<'a> = Consumers<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, mut consumers: Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Tick => {

@@ -279,7 +279,7 @@ impl Reloads {
 impl Part for Reloads {
     type Peers<'a> = View<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, view: Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Reload => self.on_reloaded(),

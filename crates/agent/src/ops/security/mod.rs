@@ -243,7 +243,7 @@ impl Security {
 impl Part for Security {
     type Peers<'a> = (&'a Sources, View<'a>);
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, (sources, view): Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Tick => self.end_overdue_audits(cx),

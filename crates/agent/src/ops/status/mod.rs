@@ -426,7 +426,7 @@ impl StatusCollector {
 impl Part for StatusCollector {
     type Peers<'a> = (&'a mut Doctor, View<'a>);
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, (doctor, view): Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Reload => self.forget_overview(),

@@ -149,7 +149,7 @@ impl Why {
 impl Part for Why {
     type Peers<'a> = View<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, view: Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Call(call, news) => Self::on_call(call, news, view, cx),

@@ -45,7 +45,7 @@ impl Discovery {
 impl Part for Discovery {
     type Peers<'a> = ();
 
-    #[inline]
+    #[inline(always)]
     fn handle(&mut self, input: Input<'_>, (): Self::Peers<'_>, cx: &mut Cx<'_>) {
         match input {
             Input::Start => self.file.start(cx),
