@@ -64,7 +64,10 @@ impl Site {
 
         let mut command = hosts.command(HOST, "unshare");
         command.args(["--pid", "--mount-proc", "--kill-child", "sh", "-c"]);
-        let namespace = Spawned::of(command.arg(localize(proxy.start) + " & sleep infinity"));
+        let script = localize(&format!("{} & echo >DIR/started; sleep infinity", proxy.start));
+        let namespace = Spawned::of(command.arg(script));
+        // A command that entered the namespace before this shell would become its init, and destroy it on exit.
+        wait_until("the namespace has its init", || !dir.read("started").is_empty(), String::new);
 
         let duty = localize(&packaged(&format!("examples/duties/{}", proxy.duty)));
         let duty: String = duty.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
