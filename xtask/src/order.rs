@@ -16,6 +16,13 @@ const LIST: &str = "crates/dist/order.txt";
 const HEADER: &str =
     "# The functions that an idle agent runs, without their hashes. `cargo xtask order` writes this file.";
 
+/// The prefix of a symbol in Rust's mangling scheme v0.
+const RUST_SYMBOL: &str = "_R";
+
+/// The most digits, in base 62, that a crate's hash and an offset have in a symbol.
+const HASH_DIGITS: usize = 11;
+const OFFSET_DIGITS: usize = 2;
+
 /// Long enough for the agents to join under valgrind, and for a periodic push/pull.
 const SECONDS: &str = "45";
 
@@ -29,10 +36,10 @@ pub(crate) fn record(binary: &Path) -> Result<(), String> {
     let profiles = profile(binary, &dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     let names = functions(&profiles);
     if names.is_empty() {
-        return Err(format!("{} has no symbols that begin with _ZN: use that of `dist`", binary.display()));
+        return Err(format!("{} has no symbols of Rust functions: use that of `dist`", binary.display()));
     }
     println!("{LIST} now has {} functions.", names.len());
-    let lines: Vec<&str> = [HEADER].into_iter().chain(names).chain([""]).collect();
+    let lines: Vec<&str> = [HEADER].into_iter().chain(names.iter().map(String::as_str)).chain([""]).collect();
     fs::write(crate::root().join(LIST), lines.join("\n")).map_err(|error| format!("{LIST}: {error}"))
 }
 
@@ -46,20 +53,36 @@ pub(crate) fn write_script() -> Result<PathBuf, String> {
     Ok(path)
 }
 
-/// The standard library's symbols begin with `_R`, and change with the toolchain. It is small, so all of it comes first.
-/// The other functions are sorted, which keeps each module together.
+/// Each function has a section of its own. The listed ones come first, and the others keep the compiler's order.
 fn script(list: &str) -> String {
-    let mut script = String::from("SECTIONS { .text : { *(\n.text._R* .text.unlikely._R*\n");
-    for name in list.lines().filter(|line| line.starts_with("_ZN")) {
-        let _ = writeln!(script, ".text.{name}17h* .text.unlikely.{name}17h*");
+    let mut script = String::from("SECTIONS { .text : { *(\n");
+    for pattern in list.lines().filter(|line| line.starts_with(RUST_SYMBOL)) {
+        let _ = writeln!(script, ".text.{pattern}* .text.unlikely.{pattern}*");
     }
-    script + ") *(.text) *(SORT_BY_NAME(.text.*)) } } INSERT AFTER .eh_frame;\n"
+    script + ") *(.text) *(.text.*) } } INSERT AFTER .eh_frame;\n"
 }
 
-/// The functions in callgrind's output, without the hashes that change with each build.
-fn functions(profiles: &str) -> BTreeSet<&str> {
-    let symbols = profiles.split_whitespace().filter(|word| word.starts_with("_ZN"));
-    symbols.filter_map(|symbol| Some(symbol.rsplit_once("17h")?.0)).collect()
+/// The patterns of the Rust functions in callgrind's output.
+fn functions(profiles: &str) -> BTreeSet<String> {
+    let symbols = profiles.split_whitespace().filter(|word| word.starts_with(RUST_SYMBOL));
+    // LLVM numbers the copies of a function after a dot, and callgrind its recursions after an apostrophe.
+    symbols.filter_map(|symbol| symbol.split(['.', '\'']).next()).map(pattern).collect()
+}
+
+/// Replaces the parts of a symbol that change with a version or a toolchain by wildcards: a crate's hash (`Cs…_`), and a
+/// reference to an earlier offset in the symbol (`B…_`). A name that only looks like one makes the pattern a little wider.
+fn pattern(symbol: &str) -> String {
+    let generalise = |part: &str| {
+        let hash =
+            part.match_indices("Cs").map(|(at, _)| at + 2).find(|at| part.len() - at <= HASH_DIGITS + 1);
+        let offset =
+            part.match_indices('B').map(|(at, _)| at + 1).find(|at| part.len() - at <= OFFSET_DIGITS + 1);
+        match hash.or(offset) {
+            Some(at) if part.ends_with('_') => format!("{}*_", &part[..at]),
+            _ => part.to_owned(),
+        }
+    };
+    symbol.split_inclusive('_').map(generalise).collect()
 }
 
 /// Returns callgrind's output for all agents.
@@ -99,12 +122,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instances_of_a_function_share_one_pattern() {
-        let profile = "fn=(1) _ZN17handle_connection17h0123456789abcdefE\n0 7\ncfn=(2) malloc\nfn=(1)\n\
-                       cfn=(3) _ZN17handle_connection17hfedcba9876543210E.12'2\n";
-        assert_eq!(functions(profile), ["_ZN17handle_connection"].into());
+    fn builds_of_a_function_share_one_pattern() {
+        let profile = "fn=(1) _RNvMNtCs4fqI2P2rA04_5agent3dnsNtB2_5Index6answer\n0 7\ncfn=(2) malloc\nfn=(1)\n\
+                       cfn=(3) _RNvMNtCsk3XbW9zQe1_5agent3dnsNtB1a_5Index6answer.12'2\n";
+        let expected = "_RNvMNtCs*_5agent3dnsNtB*_5Index6answer";
+        assert_eq!(functions(profile), [expected.to_owned()].into());
 
-        let script = script(&format!("{HEADER}\n_ZN17handle_connection\n"));
-        assert!(script.contains("\n.text._ZN17handle_connection17h* ") && !script.contains('#'), "{script}");
+        let script = script(&format!("{HEADER}\n{expected}\n"));
+        assert!(script.contains(&format!("\n.text.{expected}* ")) && !script.contains('#'), "{script}");
+    }
+
+    /// The linker ignores a pattern that matches nothing, so a new mangling scheme would otherwise go unnoticed.
+    #[test]
+    fn symbols_of_this_compiler_are_understood() {
+        let binary = fs::read(std::env::current_exe().expect("it has a path")).expect("it is readable");
+        let names = binary.split(|byte| *byte == 0).filter_map(|name| str::from_utf8(name).ok());
+        let own: Vec<&str> = names.filter(|name| name.ends_with("5order9functions")).collect();
+        let patterns = functions(&own.join("\n"));
+        assert!(patterns.contains("_RNvNtCs*_5xtask5order9functions"), "{own:?}");
+    }
+
+    #[test]
+    fn list_has_only_patterns() {
+        let list = fs::read_to_string(crate::root().join(LIST)).expect("it is in the repository");
+        let listed: BTreeSet<String> = list.lines().skip(1).map(str::to_owned).collect();
+        assert!(!listed.is_empty());
+        assert_eq!(functions(&list), listed, "run `cargo xtask order`");
     }
 }
