@@ -411,6 +411,20 @@ fn job_is_listed_and_blames_no_host_when_it_is_overdue() {
     assert_eq!(browser.value(MISPLACED), "");
 }
 
+#[test]
+fn scheduled_job_shows_its_schedule_and_its_last_run() {
+    if !can_run(&[("chromium", "chromium")]) {
+        return;
+    }
+    let (net, dir) = (Net::new("runs"), TempDir::new("runs"));
+    let job = json!({"name": "backup", "schedule": "0 3 29 2 *", "run": "exit 3"});
+    let _agent = start_with(&net, &dir, ("lb1", 1), json!({"jobs": [job]}));
+    let mut browser = Browser::open(&net, &dir, "http://127.0.0.1:7380/");
+    browser.wait_until_equal(r"$('runs').rows[0]?.cells[0].innerText.split('\n')", "backup,0 3 29 2 * (UTC)");
+    browser.wait_for("Not run yet");
+    assert_eq!(browser.value(MISPLACED), "");
+}
+
 /// Starts an agent with these settings, in a cluster whose only voter is `lb1`.
 fn start_with(net: &Net, dir: &TempDir, (name, number): (&str, u8), mut config: Value) -> Agent {
     config["http_addr"] = json!([format!("127.0.0.{number}:7380")]);

@@ -45,12 +45,12 @@ function drawRuns(jobs) {
 }
 
 function runRow({ name, status, schedule, last, next }) {
-  const detail = (text) => make("span", "quiet small", " ", untrusted(text));
+  const started = last && make("span", "quiet small", " ", untrusted(last.started));
   const result = last && `${RUN_WORDS[last.result] ?? "Ended"}${last.exit_status ? ` with status ${last.exit_status}` : ""} on `;
   return row(
-    ["name", untrusted(name)], ["", badge(status)],
-    ["", Boolean(last) && make("span", "", result, hostLink(last.host), detail(last.started))],
-    ["", make("span", "", next, detail(schedule))]);
+    ["name", untrusted(name), make("small", "", untrusted(schedule))], ["", badge(status)],
+    ["", Boolean(last) && make("span", "", result, hostLink(last.host), started)],
+    ["", next]);
 }
 
 function drawJobs() {
