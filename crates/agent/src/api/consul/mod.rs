@@ -65,6 +65,9 @@ pub(crate) struct Consul {
     by_timeout: BTreeSet<(Instant, u64)>,
     /// Those of them that are due, and wait for an input with time for their responses.
     woken: BTreeSet<u64>,
+    /// Those that wait for the agent to know its cluster again. After an error, their clients would pause for up to minutes,
+    /// and miss the changes that follow a partition.
+    held: BTreeSet<u64>,
     /// The client and the route of each change that the agent has not answered yet.
     changing: BTreeMap<u64, (Client, String)>,
     /// The requests that wait for the store.
@@ -205,12 +208,19 @@ impl Consul {
             index.activate(cx);
         }
         // Any other index may be from before a restart, or from another agent.
-        if !is_known || query.index != Some(index.of(&query.topic)) {
+        if is_known && query.index == Some(index.of(&query.topic)) {
+            if let Some(subscription) = &query.subscription {
+                readers.on_blocked(subscription, conn, index, cx.clock.now);
+            }
+        } else if !is_known && query.index.is_some_and(|index| index > 0) {
+            if let Some(subscription) = &query.subscription {
+                readers.on_held(subscription, conn, cx.clock.now);
+            }
+            self.held.insert(conn);
+        } else {
             return self.finish(conn, query, from, cx);
         }
-        if let Some(subscription) = &query.subscription {
-            readers.on_blocked(subscription, conn, index, cx.clock.now);
-        }
+
         let until = cx.clock.now + query.wait;
         self.by_topic.insert((query.topic.clone(), conn));
         self.by_timeout.insert((until, conn));
@@ -247,6 +257,7 @@ impl Consul {
         self.by_topic.remove(&(query.topic.clone(), conn));
         self.by_timeout.remove(&(until, conn));
         self.woken.remove(&conn);
+        self.held.remove(&conn);
         Some(query)
     }
 
@@ -329,9 +340,17 @@ impl Consul {
         {
             self.wake(from, cx);
         }
+        if !self.held.is_empty() && cx.stale_services().is_none() {
+            from.discovery.index.activate(cx);
+            self.woken.append(&mut self.held);
+        }
         while self.lists.has_time()
             && let Some(conn) = self.woken.pop_first()
         {
+            if cx.stale_services().is_some() && cx.clock.now < self.blocked[&conn].1 {
+                self.held.insert(conn);
+                continue;
+            }
             let query = self.unblock(conn).expect("a woken query is still blocked");
             self.finish(conn, query, from, cx);
             self.run(conn, from, cx);

@@ -144,6 +144,16 @@ impl Readers {
     /// Takes note that a client has the present state, and waits for the next one.
     pub(crate) fn on_blocked(&mut self, subscription: &Subscription, conn: u64, index: &Index, now: Instant) {
         self.on_read(subscription.clone(), conn, index, now);
+        self.block(subscription, conn);
+    }
+
+    /// Takes note that a client keeps what it had, and waits until the agent can answer.
+    pub(crate) fn on_held(&mut self, subscription: &Subscription, conn: u64, now: Instant) {
+        self.on_refused(subscription.clone(), conn, now);
+        self.block(subscription, conn);
+    }
+
+    fn block(&mut self, subscription: &Subscription, conn: u64) {
         if let Some(is_blocked) = self.open.get_mut(&conn) {
             *is_blocked = true;
         }

@@ -302,13 +302,34 @@ fn an_agent_that_has_not_joined_answers_503() {
 #[test]
 fn a_partitioned_agent_answers_503_and_never_an_empty_list() {
     let cluster = &mut site();
-    let watcher = watch(cluster, WEB);
+    let watcher = watch(cluster, &format!("{WEB}&wait=30s"));
     cluster.hosts[LB].side = 1;
     assert_eq!(wait_until(cluster, |cluster| watcher.reply(cluster)).status, 503);
     cluster.pass(SECOND * 30);
     assert_unavailable(cluster, LB, "partition");
     cluster.hosts[LB].side = 0;
     assert_eq!(hosts(&get_when_ready(cluster, LB, WEB)), "s1 s2");
+}
+
+/// After an error, Traefik pauses for up to a minute, and would miss the drains of that time.
+#[test]
+fn blocking_queries_outlast_a_partition_without_an_error() {
+    let cluster = &mut site();
+    let (early, late) = (watch(cluster, WEB), program(cluster, "late"));
+    let before = late.get(cluster, WEB);
+    cluster.hosts[LB].side = 1;
+    cluster.pass(SECOND * 20);
+    block(cluster, &late, WEB, &before);
+    cluster.hosts[S2].ports.insert(80, UNHEALTHY);
+    cluster.pass(SECOND * 20);
+    assert!(early.reply(cluster).is_none() && late.reply(cluster).is_none());
+
+    cluster.hosts[LB].side = 0;
+    get_when_ready(cluster, LB, DB);
+    cluster.pass(STEP);
+    for watcher in [early, late] {
+        assert_eq!(hosts(&watcher.reply(cluster).expect("it is answered at once")), "s1");
+    }
 }
 
 #[test]
