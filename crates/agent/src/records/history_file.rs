@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use villein_core::member::Status;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
+use villein_model::contact::StaleReason;
 use villein_model::io::{FileContents, FileId};
 use villein_model::moment::Moment;
 
@@ -110,6 +111,13 @@ impl StoredHistory {
     }
 }
 
+/// Whether the failures that this agent sees say nothing about the others. In a pair, the failure of the other host is believed.
+#[inline]
+fn is_cut_off(cx: &Cx<'_>) -> bool {
+    cx.stale.is_some_and(|reason| reason.is_fault() || reason == StaleReason::Rejoining)
+        && cx.node.stats().members > 2
+}
+
 impl Part for StoredHistory {
     type Peers<'a> = ();
 
@@ -118,8 +126,13 @@ impl Part for StoredHistory {
         match input {
             Input::Start => self.open(cx),
             Input::Reload if self.file == FileState::Unused && is_wanted(cx) => self.open(cx),
-            Input::Tick if self.deadline().is_some_and(|due| due <= cx.clock.now) => {
-                self.write(cx);
+            Input::Tick => {
+                if self.journal.has_new_failures && is_cut_off(cx) {
+                    self.journal.on_partitioned(cx.clock.now);
+                }
+                if self.deadline().is_some_and(|due| due <= cx.clock.now) {
+                    self.write(cx);
+                }
             }
             // Even without a change, the time of this write shows the next run how long no agent has watched.
             Input::Exit if self.file == FileState::Read => self.write(cx),

@@ -32,6 +32,9 @@ const WHY_RECENT: Duration = Duration::from_mins(5);
 /// Time between the failure of a member and its return in which no agent is restarted, so that it was there all the time.
 const WHY_RESTART: Duration = Duration::from_millis(500);
 
+/// Time that an agent may need from the first failure in a partition to its conclusion that it is cut off.
+const WHY_PARTITION: Duration = Duration::from_mins(5);
+
 /// Something that an agent saw of a member, or heard of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Trace {
@@ -49,6 +52,8 @@ pub(crate) struct Journal {
     members: BTreeMap<Text, Record>,
     /// Time of the last packet from each address.
     heard: BTreeMap<SocketAddr, Instant>,
+    /// Whether a failure has been counted since the last partition was taken into account.
+    pub(crate) has_new_failures: bool,
 }
 
 /// Traces of one member.
@@ -166,7 +171,7 @@ pub(crate) struct Outlier {
 
 impl Journal {
     pub(crate) fn new(me: Text) -> Journal {
-        Journal { me, members: BTreeMap::new(), heard: BTreeMap::new() }
+        Journal { me, members: BTreeMap::new(), heard: BTreeMap::new(), has_new_failures: false }
     }
 
     /// Records that a packet came from this address.
@@ -226,6 +231,18 @@ impl Journal {
         }
         let trace = Trace { at: now.into(), by: by.clone(), what };
         self.members.entry(node.clone()).or_default().add(trace);
+        self.has_new_failures |= what == Observation::CalledFailed;
+    }
+
+    /// This agent is cut off, so the recent failures that still last are its own. Their traces stay, but they no longer count.
+    pub(crate) fn on_partitioned(&mut self, now: Instant) {
+        self.has_new_failures = false;
+        for record in self.members.values_mut() {
+            let lasting = record.open().filter(|trace| trace.what == Observation::CalledFailed);
+            let recent: Vec<Moment> =
+                lasting.map(|trace| trace.at).filter(|at| at.age(now) < WHY_PARTITION).collect();
+            record.failures.retain(|at| !recent.contains(at));
+        }
     }
 
     /// The members that have traces of the last day.
