@@ -149,6 +149,7 @@ remedies! {
     future_job(host, job) = "correct the clock of {host}, which 'timedatectl' shows; the next run ends this warning, and 'villein jobs -run={job}' starts one now";
     job_without_store() = "run 'villein init' on one host; it also replaces static voters";
     job_without_zone() = "install the package tzdata, or correct the job's time_zone; 'timedatectl list-timezones' has the names";
+    job_named_as_duty() = "rename the job or the duty, and run 'villein reload'";
     job_without_record() = "make room in the store; 'villein voters' shows how full it is";
     locked_job(host) = "all hosts skip the job while its lock is held; on {host}, see with 'ps -ef --forest' and 'journalctl -u villein' whether that run hangs, and end it if it does";
     overdue_job() = "read the log of its scheduler, as with 'journalctl -u' and its unit, and then run it by hand; 'villein services' shows the hosts that watch it";

@@ -7,7 +7,7 @@ use crate::view::View;
 use villein_model::jobs::{Fault, Record, is_alive};
 use villein_model::kv::describe;
 use villein_model::problem::{Code, Problem};
-use villein_model::remedy;
+use villein_model::remedy::{self, Remedy};
 
 pub(super) fn of_cluster(survey: &Gathered, cx: &Cx<'_>) -> Vec<Problem> {
     let Some(records) = &survey.jobs else { return Vec::new() };
@@ -34,7 +34,23 @@ pub(super) fn of_host(view: View<'_>, cx: &Cx<'_>) -> Vec<Problem> {
             Obstacle::Zone(zone, why) => (format!("time zone {zone}: {why}"), remedy::job_without_zone()),
             Obstacle::Refused(error) => (describe(error), remedy::job_without_record()),
         };
-        problems.push(Problem::new(Code::JobCannotRun, "cannot run", remedy).of(name).because(&why));
+        problems.push(cannot_run(name, &why, remedy));
+    }
+
+    // The configuration is refused for such a duty on this host, but says nothing of the others.
+    let jobs = view.features.jobs.report();
+    for duty in view.features.duties.report().offered().map(ToString::to_string) {
+        if jobs.has(&duty) {
+            problems.push(cannot_run(
+                &duty,
+                "a duty has the same name, and keeps its lease",
+                remedy::job_named_as_duty(),
+            ));
+        }
     }
     problems
+}
+
+fn cannot_run(job: &str, why: &str, remedy: Remedy) -> Problem {
+    Problem::new(Code::JobCannotRun, "cannot run", remedy).of(job).because(why)
 }

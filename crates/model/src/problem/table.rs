@@ -215,8 +215,8 @@ problems! {
         JobOverdue = "job-overdue": Warning, SERVICE, Service,
             [failed_job, missed_job, locked_job, future_job, overdue_job],
             scope: Cluster, causes: NO_KEYS.split_at(4).0, maintenance: OfVoters, repair: Repair::JobSucceeded, has_own_alert: true;
-        /// A host cannot run one of its [jobs](jobs.md), because the cluster has no store, the store is full, or the host lacks the job's time zone.
-        JobCannotRun = "job-cannot-run": Warning, SETTINGS, Job, [job_without_store, job_without_zone, job_without_record],
+        /// A host cannot run one of its [jobs](jobs.md), because the cluster has no store, the store is full, the host lacks the job's time zone, or a duty has the job's name.
+        JobCannotRun = "job-cannot-run": Warning, SETTINGS, Job, [job_without_store, job_without_zone, job_without_record, job_named_as_duty],
             causes: NO_QUORUM;
         /// Hosts spell the name of one service with different capitals.
         ServiceSpellings = "service-spellings": Info, SETTINGS, Instance, [spellings];

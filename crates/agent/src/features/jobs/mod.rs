@@ -227,6 +227,11 @@ impl<'a> Report<'a> {
     pub(crate) fn obstacles(self, cx: &Cx<'_>) -> Vec<(&'a str, Obstacle<'a>)> {
         self.0.by_name.iter().filter_map(|(name, job)| Some((name.as_str(), job.obstacle(cx)?))).collect()
     }
+
+    /// Whether this host has a job with this name.
+    pub(crate) fn has(self, name: &str) -> bool {
+        self.0.by_name.contains_key(name)
+    }
 }
 
 /// The name of this host in a record.

@@ -74,7 +74,7 @@ pub(super) fn of_cluster(
         (title::SERVICES, services.0.iter().map(service_item).collect()),
         (title::SITES, site_results.items()),
         (title::JOBS, job_lines),
-        (title::DUTIES, gathered.map_or_else(|| held_here(view, cx), held)),
+        (title::DUTIES, gathered.map_or_else(|| held_here(view, cx), |gathered| held(gathered, view))),
         ("Voters", Vec::from_iter(store::summary(gathered, view, cx))),
         ("Store", Vec::from_iter(gathered.and_then(store::last_commit))),
         ("Notifying", Vec::from_iter(notifying(cx))),
@@ -335,8 +335,16 @@ pub(super) fn drain_age(seconds: Option<u64>) -> String {
     seconds.map_or(Age::Unknown, Age::Ago).describe()
 }
 
-fn held(gathered: &Gathered) -> Vec<StatusItem> {
-    let held = gathered.summary.duties.leases.iter().filter(|duty| !duty.holders.is_empty());
+/// The leases that hosts hold. That of a job is left out, because the job's own line says where it runs.
+fn held(gathered: &Gathered, view: View<'_>) -> Vec<StatusItem> {
+    let jobs = gathered.jobs.iter().flat_map(|jobs| &jobs.by_name);
+    let mut of_jobs: BTreeSet<&[u8]> = jobs.map(|(name, _)| name.as_bytes()).collect();
+    for duty in view.features.duties.report().offered() {
+        of_jobs.remove(duty.as_bytes());
+    }
+
+    let leases = gathered.summary.duties.leases.iter();
+    let held = leases.filter(|duty| !duty.holders.is_empty() && !of_jobs.contains(duty.name.as_bytes()));
     let hosts = |duty: &villein_rpc::response::Duty| {
         listed(&duty.holders.iter().map(|holder| holder.node.clone()).collect::<Vec<_>>())
     };
