@@ -122,6 +122,9 @@ pub const PROBLEM_NAMES: usize = 5;
 /// Unreachable backends that a problem carries to other hosts: as many as a load balancer probes in one round.
 pub const PROBLEM_BACKENDS: usize = 550;
 
+/// Backends that the load balancers probe before one drain. All of those connections begin at once.
+pub const DRAIN_PROBES: usize = 32;
+
 /// Configuration warnings that the log and `doctor` show; `validate` shows all.
 pub const REMARKS: usize = 50;
 

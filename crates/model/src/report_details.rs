@@ -15,6 +15,8 @@ pub struct ReportDetails {
     /// The newest first.
     pub site_changes: Vec<SiteChangeLine>,
     pub job_checks: Vec<JobCheck>,
+    /// Whether its files list backends that it probes.
+    pub probes_backends: bool,
     /// Empty unless the caller has asked for them.
     pub descriptions: Vec<Description>,
 }

@@ -263,6 +263,11 @@ impl Client {
         self.call(&Request::Status(StatusOf { node, ..StatusOf::default() }))
     }
 
+    /// Health of the cluster, and which of these backends each load balancer cannot reach right now.
+    pub fn status_with_probes(&mut self, backends: Vec<Text>) -> Result<Status, RpcError> {
+        self.call(&Request::Status(StatusOf { probe: backends, ..StatusOf::default() }))
+    }
+
     /// The part of the cluster's health that concerns the instances of these hosts.
     pub fn status_among(&mut self, hosts: BTreeSet<Text>) -> Result<Status, RpcError> {
         // The limit of a request has room for this many of the longest names. Without names, all hosts are asked.

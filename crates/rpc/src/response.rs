@@ -12,7 +12,8 @@ pub use crate::lease::{
     Duties, Duty, DutyAddresses, Held, Holder, LeaseRecord, Parting, Stuck, Voter, VoterState,
 };
 pub use crate::status::{
-    HostHealth, JobStatus, SiteStatus, Status, StatusFault, StatusItem, StatusList, site_health, verdict,
+    HostHealth, JobStatus, SiteStatus, Status, StatusFault, StatusItem, StatusList, UnreachableBackends,
+    site_health, verdict,
 };
 use crate::table::records;
 use crate::text::Text;

@@ -36,6 +36,8 @@ records! {
         /// Members whose instances are in question. The agent then need not ask the others, and the reply need only have the
         /// problems that concern services, the jobs, and the list of what is out of service. An agent of 0.9 ignores this.
         pub among: Vec<Text> = "Among" unless Vec::<Text>::new(),
+        /// Backends, as `ADDRESS:PORT`, to which the load balancers that list them connect first. An agent of 0.9 ignores this.
+        pub probe: Vec<Text> = "Probe" unless Vec::<Text>::new(),
     }
 
     /// State of the cluster, or of one member.
@@ -60,6 +62,16 @@ records! {
         pub sites: Vec<SiteStatus> = "Sites" unless Vec::<SiteStatus>::new(),
         /// The scheduled jobs, the overdue ones first.
         pub jobs: Vec<JobStatus> = "Jobs" unless Vec::<JobStatus>::new(),
+        /// The failures among the probes that the request has asked for.
+        pub unreachable: Vec<UnreachableBackends> = "Unreachable" unless Vec::<UnreachableBackends>::new(),
+    }
+
+    /// The backends to which one load balancer has just failed to connect.
+    pub struct UnreachableBackends {
+        /// The name of its host.
+        pub node: Text = "Node",
+        /// Each as `ADDRESS:PORT`.
+        pub backends: Vec<Text> = "Backends",
     }
 
     /// The results of the checks of one site.

@@ -125,6 +125,7 @@ impl Agent {
             CallOwner::Status => self.send_to(PartId::StatusCollector, input, out),
             CallOwner::Alerts => self.send_to(PartId::Alerts, input, out),
             CallOwner::Security => self.send_to(PartId::Security, input, out),
+            CallOwner::Backends => self.send_to(PartId::Backends, input, out),
             CallOwner::Why => self.send_to(PartId::Why, input, out),
         }
     }
@@ -218,6 +219,7 @@ fn callee(first_message: &[u8]) -> CallOwner {
         Some(PeerMessage::AskReplacement) => CallOwner::Expulsion,
         Some(PeerMessage::Alerts(_)) => CallOwner::Alerts,
         Some(PeerMessage::Audit { .. }) => CallOwner::Security,
+        Some(PeerMessage::ProbeBackends(_)) => CallOwner::Backends,
         Some(PeerMessage::Recall { .. }) => CallOwner::Why,
         Some(PeerMessage::Report { .. } | PeerMessage::ListOutages) => CallOwner::Status,
         // It hangs up on everything but a command.

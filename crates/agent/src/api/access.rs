@@ -40,6 +40,8 @@ impl Need {
             Request::Handshake(_) | Request::Auth(_) | Request::Stop(_) | Request::Unknown(_) => {
                 Need::Nothing
             }
+            // A server may ban a load balancer that connects too often without a login.
+            Request::Status(body) if !body.probe.is_empty() => Need::Change,
             Request::Members
             | Request::MembersFiltered(_)
             | Request::Stats

@@ -3,8 +3,10 @@
 //! Invariant: the outcome is [`Outcome::Refused`] only if nothing has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use villein_model::drain::{DrainReason, INSTANCE_MARK};
+use villein_model::limits::DRAIN_PROBES;
 use villein_model::out_of_service::OutOfService;
 use villein_model::problem::{Code, listed};
 use villein_model::remedy;
@@ -225,6 +227,35 @@ pub fn last_healthy(all: &[Instance<'_>], host: &Text, targets: &[Target], going
         .collect()
 }
 
+/// The backends on which the services of these targets would depend, for the load balancers to probe. The services with the
+/// fewest come first, and one that does not fit is left out, because a part of its backends would prove nothing.
+pub fn remaining_backends(
+    all: &[Instance<'_>],
+    host: &Text,
+    targets: &[Target],
+    going: &[Text],
+) -> Vec<Text> {
+    let healthy: Vec<_> =
+        all.iter().filter(|one| one.health.gets_traffic() && !going.contains(&one.host().name)).collect();
+    let is_meant =
+        |one: &&Instance<'_>| one.host().name == *host && targets.iter().any(|target| target.covers(one));
+
+    let mut services: Vec<BTreeSet<SocketAddr>> = healthy
+        .chunk_by(|one, other| one.service() == other.service())
+        .filter(|instances| instances.iter().any(is_meant))
+        .map(|instances| instances.iter().filter(|one| !is_meant(one)).map(|one| one.addr()).collect())
+        .collect();
+    services.sort_by_key(BTreeSet::len);
+
+    let mut backends = BTreeSet::new();
+    for service in services {
+        if backends.union(&service).count() <= DRAIN_PROBES {
+            backends.extend(service);
+        }
+    }
+    backends.iter().map(|addr| addr.to_string().into()).collect()
+}
+
 /// Like [`last_healthy`], as each load balancer sees it: the instances that it cannot reach do not count. Returns each service
 /// with the load balancers that would have no backend for it.
 pub fn last_reachable(
@@ -239,6 +270,9 @@ pub fn last_reachable(
         for balancer in &fault.hosts {
             unreachable.entry(balancer).or_default().extend(&fault.backends);
         }
+    }
+    for probed in &status.unreachable {
+        unreachable.entry(&probed.node).or_default().extend(&probed.backends);
     }
 
     // A load balancer that is drained with its host serves nobody.

@@ -66,6 +66,7 @@ pub(crate) enum CallOwner {
     Expulsion,
     Alerts,
     Security,
+    Backends,
 }
 
 /// Part that asks several agents at once.

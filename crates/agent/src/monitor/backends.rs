@@ -2,9 +2,14 @@
 //!
 //! `problems/host/backends.rs` makes the problems. Invariants: a result changes nothing but reports. A backend is running, is in
 //! exactly one queue, or has passed its only probe. Connections begin at a bounded rate, however many backends there are or fail.
+//! Only an [inquiry](inquiries) begins a few out of turn.
+
+mod inquiries;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
+use self::inquiries::Inquiries;
 use super::sites::serving_member;
 use crate::cx::Cx;
 use crate::cx::ids::ChildOwner;
@@ -13,11 +18,15 @@ use crate::features::files::{Backend, Report};
 use crate::features::health::Trial;
 use villein_config::entry::check::{CheckRule, CheckTarget, Method, Url};
 use villein_config::entry::file::Probing;
+use villein_core::io::StreamId;
+use villein_core::member::CallNews;
 use villein_core::note::Level;
 use villein_core::time::{Duration, Instant};
 use villein_model::io::{ChildId, ChildStatus, ProbeError};
+use villein_model::limits::DRAIN_PROBES;
 use villein_model::monitor::{Monitor, Policy, Retry, Transition};
 use villein_model::mysql;
+use villein_model::peer::PeerMessage;
 use villein_model::text::escape;
 
 const POLICY: Policy = Policy {
@@ -36,7 +45,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Shortest time between any two connections. With more than 550 backends, each gets its turn less often.
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Connections at a time. Each takes a place among the children.
+/// Connections at a time, beside those of inquiries. Each takes a place among the children.
 const CONNECTIONS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
@@ -49,6 +58,7 @@ pub(crate) struct Backends {
     /// All others that are not running.
     queue: BTreeSet<(Instant, Backend)>,
     running: Vec<Attempt>,
+    inquiries: Inquiries,
     /// The earliest time of the next connection.
     paused_until: Instant,
     /// When the next connection or timeout is due. Every input of the agent asks for it.
@@ -80,10 +90,54 @@ struct Attempt {
     trial: Trial,
 }
 
+impl Attempt {
+    fn start(backend: Backend, cx: &mut Cx<'_>) -> Attempt {
+        let trial = Trial::start(ChildOwner::Backends, rule_for(&backend), Vec::new(), cx);
+        Attempt { backend, began: cx.clock.now, trial }
+    }
+}
+
 impl Backends {
     fn on_child(&mut self, id: ChildId, status: &ChildStatus, output: &[u8], cx: &mut Cx<'_>) {
         self.collect(mysql::is_ban(output), cx, |trial, cx| trial.on_child(id, status, output, cx));
         self.schedule();
+    }
+
+    fn on_call(&mut self, call: StreamId, news: &CallNews, cx: &mut Cx<'_>) {
+        self.inquiries.forget(call);
+        if let CallNews::Heard { body, .. } = news {
+            let Some(PeerMessage::ProbeBackends(addrs)) = PeerMessage::decode(body) else {
+                return cx.hang_up(call);
+            };
+            let probed = self.probe_now(&addrs.into_iter().take(DRAIN_PROBES).collect(), cx);
+            self.inquiries.add(call, probed, cx);
+        }
+        self.schedule();
+    }
+
+    /// Connects to the listed backends at these addresses, unless it does already. Returns those whose results are coming.
+    fn probe_now(&mut self, addrs: &BTreeSet<SocketAddr>, cx: &mut Cx<'_>) -> BTreeSet<SocketAddr> {
+        let mut probed = BTreeSet::new();
+        for (backend, state) in self.all.iter_mut().filter(|(backend, _)| addrs.contains(&backend.addr)) {
+            if !is_expected(backend, cx) {
+                continue;
+            }
+            if !self.running.iter().any(|attempt| attempt.backend.addr == backend.addr) {
+                if self.running.len() >= CONNECTIONS_MAX + DRAIN_PROBES {
+                    continue;
+                }
+                state.is_done = false;
+                self.retries.retain(|(_, queued)| queued != backend);
+                self.queue.retain(|(_, queued)| queued != backend);
+                self.running.push(Attempt::start(backend.clone(), cx));
+            }
+            probed.insert(backend.addr);
+        }
+        probed
+    }
+
+    pub(crate) fn has_any(&self) -> bool {
+        !self.all.is_empty()
     }
 
     /// The backends that should answer, and have failed all retries.
@@ -134,8 +188,7 @@ impl Backends {
                 continue;
             }
 
-            let trial = Trial::start(ChildOwner::Backends, rule_for(&backend), Vec::new(), cx);
-            self.running.push(Attempt { backend, began: now, trial });
+            self.running.push(Attempt::start(backend, cx));
             self.paused_until = now + CONNECT_PAUSE;
         }
     }
@@ -163,6 +216,7 @@ impl Backends {
 
     fn count(&mut self, attempt: Attempt, result: Result<(), String>, is_ban: bool, cx: &mut Cx<'_>) {
         let Attempt { backend, began, .. } = attempt;
+        self.inquiries.on_result(backend.addr, result.is_ok(), cx);
         let Some(state) = self.all.get_mut(&backend) else { return };
 
         state.is_banned = is_ban;
@@ -196,7 +250,7 @@ impl Backends {
         let next = firsts.map(|(due, _)| self.paused_until.max(*due)).min();
         let has_room = self.running.len() < CONNECTIONS_MAX;
         let timeouts = self.running.iter().filter_map(|attempt| attempt.trial.deadline());
-        self.due = timeouts.chain(next.filter(|_| has_room)).min();
+        self.due = timeouts.chain(next.filter(|_| has_room)).chain(self.inquiries.deadline()).min();
     }
 }
 
@@ -205,8 +259,10 @@ impl Part for Backends {
 
     #[inline(always)]
     fn handle(&mut self, input: Input<'_>, files: Self::Peers<'_>, cx: &mut Cx<'_>) {
-        if let Input::Child(id, status, output) = input {
-            return self.on_child(id, status, output, cx);
+        match input {
+            Input::Child(id, status, output) => return self.on_child(id, status, output, cx),
+            Input::Call(call, news) => return self.on_call(call, news, cx),
+            _ => {}
         }
 
         let is_outdated = self.version != files.backends_version();
@@ -219,6 +275,7 @@ impl Part for Backends {
             self.follow(files, cx.clock.now);
         }
         self.collect(false, cx, Trial::on_tick);
+        self.inquiries.answer_due(cx);
         self.start_next(cx);
         self.schedule();
     }

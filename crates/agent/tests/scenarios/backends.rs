@@ -3,13 +3,14 @@
 use crate::lab::cluster::Cluster;
 use crate::voters::{CLIENT, ask_on, assert_has, cluster, codes, kill, problems, seconds};
 use serde_json::{Value, json};
-use villein_agent::client::drain::{Target, last_reachable};
+use std::collections::BTreeMap;
+use villein_agent::client::drain::{Target, last_reachable, remaining_backends};
 use villein_agent::client::instances::lists;
 use villein_model::service::Services;
-use villein_rpc::Request;
 use villein_rpc::instances::{Instances, InstancesOf};
 use villein_rpc::request::{Drain, StatusOf};
 use villein_rpc::response::Status;
+use villein_rpc::{Request, Text};
 
 const SERVERS: &str = "{% for host in services.web %}server {{ host.addr }}:{{ host.port }}\n{% endfor %}";
 const N3: &str = "127.0.0.3";
@@ -90,6 +91,66 @@ fn unreachable_backend_does_not_count_as_remaining_for_a_drain() {
     // The other service of `n4` is reachable, and a drain of `n4` itself takes nothing from the load balancers.
     assert_eq!(lost_by("n3"), [("web".to_owned(), vec!["n1".into(), "n2".into()])].into());
     assert_eq!(lost_by("n4"), [].into());
+}
+
+/// The check of `villein drain` on a host, for its service `web`: the load balancers that it would leave without a backend.
+fn lost_by_drain(cluster: &mut Cluster, at: usize) -> BTreeMap<String, Vec<Text>> {
+    let (host, targets) = (format!("n{}", at + 1).into(), [Target::Service("web".into())]);
+    let listed: Instances =
+        ask_on(cluster, (at, CLIENT), &Request::Instances(InstancesOf::default())).unwrap();
+    let services = Services::of_records(&listed.members, &lists(&listed.instances));
+    let all = services.of(&[]);
+
+    let probe = remaining_backends(&all, &host, &targets, &[]);
+    let status = status_with(cluster, at, probe);
+    last_reachable(&all, &host, &targets, &[], &status)
+}
+
+fn status_with(cluster: &mut Cluster, at: usize, probe: Vec<Text>) -> Status {
+    cluster.local_client(at, CLIENT + 1);
+    ask_on(cluster, (at, CLIENT + 1), &Request::Status(StatusOf { probe, ..StatusOf::default() })).unwrap()
+}
+
+#[test]
+fn drain_finds_a_firewall_that_is_newer_than_the_last_probe() {
+    for is_silent in [true, false] {
+        let mut cluster = site(SERVERS);
+        let blocked = if is_silent { &mut cluster.env.dropping } else { &mut cluster.env.refusing };
+        blocked.insert((N4.to_owned(), 8080));
+
+        assert_eq!(
+            lost_by_drain(&mut cluster, 2),
+            [("web".to_owned(), vec!["n1".into(), "n2".into()])].into()
+        );
+        assert_eq!(lost_by_drain(&mut cluster, 3), [].into());
+
+        // The failed probe is repeated, so `status` need not wait for the next round.
+        cluster.pass(seconds(20));
+        assert_eq!(codes(&mut cluster, 0), "odd backend-unreachable");
+    }
+}
+
+#[test]
+fn load_balancer_probes_for_the_drain_of_its_own_instance() {
+    let mut both = load_balancer(SERVERS, true);
+    both["services"] = server(8080)["services"].take();
+    let mut cluster = cluster(&[both, server(8080)]);
+    cluster.hosts[0].ports.insert(8080, "");
+    cluster.pass(seconds(70));
+    assert_eq!(lost_by_drain(&mut cluster, 0), [].into());
+
+    cluster.env.dropping.insert(("127.0.0.2".to_owned(), 8080));
+    let status = status_with(&mut cluster, 0, vec!["127.0.0.2:8080".into()]);
+    assert_eq!(Vec::from_iter(status.unreachable.iter().map(|one| one.node.to_string())), ["n1"]);
+}
+
+#[test]
+fn request_directs_no_probe_to_an_address_that_the_file_lacks() {
+    let mut cluster = site(SERVERS);
+    cluster.hosts[0].probed.clear();
+    let probe: Vec<Text> = ["127.0.0.4:9100", "127.0.0.9:8080", "nonsense"].map(Text::from).into();
+    assert_eq!(status_with(&mut cluster, 2, probe).unreachable, []);
+    assert!(cluster.hosts[0].probed.iter().all(|(_, host, port)| *port == 8080 && host != "127.0.0.9"));
 }
 
 #[test]

@@ -98,7 +98,8 @@ fn evaluate(client: &mut Client, margin: &Margin, targets: &[Target]) -> Result<
     let status = if services.is_empty() && duties.is_empty() {
         Status::default()
     } else {
-        client.status(Text::default()).map_err(failed(CHECKING))?
+        let backends = drain::remaining_backends(&all, &host, targets, &margin.earlier);
+        client.status_with_probes(backends).map_err(failed(CHECKING))?
     };
 
     let mut reasons: Vec<String> = Vec::new();
@@ -213,7 +214,9 @@ fn last_instance(service: &String) -> String {
 fn unreachable_others(service: &str, balancers: &[Text]) -> String {
     let balancers = listed(balancers);
     let balancers = escape::line(balancers.as_bytes());
-    format!("{balancers} cannot reach any other instance of the service {service}; see 'villein status'.")
+    format!(
+        "{balancers} cannot reach any other instance of the service {service}; check the firewalls between them."
+    )
 }
 
 fn last_host(duty: &Text) -> String {

@@ -143,6 +143,10 @@ pub enum PeerMessage<'a> {
     Audit { node: &'a [u8] },
     /// The answer to that.
     Audited(Vec<Exposure>),
+    /// Connect to these backends now, if your files list them. Only for members whose report says that they probe backends.
+    ProbeBackends(Vec<SocketAddr>),
+    /// The answer: those that have not accepted a connection.
+    UnreachableBackends(Vec<SocketAddr>),
 }
 
 /// A duty in the configuration of a host, or a lock that is stuck there.

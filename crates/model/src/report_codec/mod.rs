@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use villein_core::time::Duration;
 
 // These titles appear in reports only, and in no status.
+const BACKEND_PROBES: &str = "Backend probes";
 const DRAIN_REASONS: &str = "Drain reasons";
 const JOB_CHECKS: &str = "Job checks";
 const SITE_GROUPS: &str = "Site groups";
@@ -49,6 +50,7 @@ const WHY_PREFIX: &str = "'villein why ";
 /// | `Site groups` | The name of a site check with a tag | Its sites, with spaces between them |
 /// | `Site changes` | The age in seconds | The change |
 /// | `Job checks` | The label of the instance | The interval in milliseconds |
+/// | `Backend probes` | Empty | Empty |
 /// | The title of a [`Section`] | What is described | The description |
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
@@ -79,6 +81,9 @@ impl ReportDetails {
         }
         for JobCheck { label, every } in self.job_checks {
             add(JOB_CHECKS, label, every.as_millis().to_string());
+        }
+        if self.probes_backends {
+            add(BACKEND_PROBES, String::new(), String::new());
         }
         for Description { section, name, text } in self.descriptions {
             add(section.title(), name, text);
@@ -114,6 +119,7 @@ impl ReportDetails {
                 JOB_CHECKS if details.job_checks.len() < REPORT_PROBLEMS => {
                     details.job_checks.extend(JobCheck::decode(name, &text));
                 }
+                BACKEND_PROBES => details.probes_backends = true,
                 _ => {}
             }
         }

@@ -31,14 +31,17 @@ fn any_details() -> impl Strategy<Value = ReportDetails> {
         (any::<u64>(), ".{0,9}").prop_map(|(age_seconds, text)| SiteChangeLine { age_seconds, text });
     let of_sites = (vec(sites, 0..4), vec(site_groups, 0..4), vec(site_changes, 0..4));
 
-    (vec(drains, 0..4), of_sites, vec(job_checks, 0..4), vec(descriptions, 0..4)).prop_map(
-        |(drains, (sites, site_groups, site_changes), job_checks, descriptions)| ReportDetails {
-            drains,
-            sites,
-            site_groups,
-            site_changes,
-            job_checks,
-            descriptions,
+    (vec(drains, 0..4), of_sites, vec(job_checks, 0..4), any::<bool>(), vec(descriptions, 0..4)).prop_map(
+        |(drains, (sites, site_groups, site_changes), job_checks, probes_backends, descriptions)| {
+            ReportDetails {
+                drains,
+                sites,
+                site_groups,
+                site_changes,
+                job_checks,
+                probes_backends,
+                descriptions,
+            }
         },
     )
 }
@@ -52,6 +55,7 @@ fn details_have_their_released_form() {
         site_groups: Vec::new(),
         site_changes: Vec::new(),
         job_checks: vec![JobCheck { label: "backup".to_owned(), every: Duration::from_mins(1) }],
+        probes_backends: false,
         descriptions: Section::ALL.map(describe).into(),
     };
     let entries = [

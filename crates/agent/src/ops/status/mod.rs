@@ -13,6 +13,7 @@ mod lines;
 mod member;
 mod overview;
 mod partial;
+mod probes;
 mod sites;
 
 pub use self::json::{json, problems_json, severity_name};
@@ -70,6 +71,8 @@ pub(crate) struct StatusCollector {
     jobs: Option<Arc<JobRecords>>,
     /// Requests about single members, by the number of their fan-out.
     members: BTreeMap<u64, (RequestId, Question)>,
+    /// Requests that wait for probes of backends, likewise.
+    probing: BTreeMap<u64, RequestId>,
     /// The last overview, with the second and the version of the members and their floating addresses for which it was made.
     cached: Option<((i64, u64, bool), Arc<Status>)>,
 }
@@ -101,7 +104,8 @@ enum Stage {
 
 #[derive(Debug)]
 enum Waiting {
-    Status(RequestId),
+    /// With the backends to probe first.
+    Status(RequestId, Vec<Text>),
     Doctor(Examination),
     Member(RequestId, Box<AboutMember>),
 }
@@ -132,9 +136,9 @@ impl StatusCollector {
         } else if !request.among.is_empty() && self.partial.has_room() && self.needs_answers(view, cx) {
             self.partial.begin(client, &request.among, view, cx);
         } else if let Some(waiting) = self.refresh(view, cx) {
-            waiting.push(Waiting::Status(client));
+            waiting.push(Waiting::Status(client, request.probe.clone()));
         } else {
-            self.respond(client, view, cx);
+            self.probe_and_respond(client, &request.probe, view, cx);
         }
     }
 
@@ -221,7 +225,7 @@ impl StatusCollector {
         self.round.as_mut().map(|round| &mut round.waiting)
     }
 
-    /// Takes the answers of a fan-out: about one member, of a partial round, or else of the one round of all hosts.
+    /// Takes the answers of a fan-out: about one member, about backends, of a partial round, or else of the one round of all hosts.
     fn on_answers(
         &mut self,
         number: u64,
@@ -232,6 +236,11 @@ impl StatusCollector {
     ) {
         if let Some((client, question)) = self.members.remove(&number) {
             return self.on_member_answers(client, question, answers, view, cx);
+        }
+        if let Some(client) = self.probing.remove(&number) {
+            let overview = Arc::unwrap_or_clone(self.overview(view, cx));
+            let status = Status { unreachable: probes::failures(answers), ..overview };
+            return cx.respond(client, Response::Status(Arc::new(status)));
         }
         if self.partial.on_answers(number, answers, cx) {
             return;
@@ -305,14 +314,23 @@ impl StatusCollector {
 
         for waiting in waiting {
             match waiting {
-                Waiting::Status(client) => self.respond(client, view, cx),
+                Waiting::Status(client, backends) => self.probe_and_respond(client, &backends, view, cx),
                 Waiting::Doctor(request) => self.examine(&request, doctor, view, cx),
                 Waiting::Member(client, about) => self.respond_about_member(client, *about, view, cx),
             }
         }
     }
 
-    fn respond(&mut self, client: RequestId, view: View<'_>, cx: &mut Cx<'_>) {
+    fn probe_and_respond(&mut self, client: RequestId, backends: &[Text], view: View<'_>, cx: &mut Cx<'_>) {
+        if let Some(number) = probes::ask(backends, self.gathered.as_ref(), view, cx) {
+            self.probing.insert(number, client);
+        } else {
+            let status = self.overview(view, cx);
+            cx.respond(client, Response::Status(status));
+        }
+    }
+
+    fn overview(&mut self, view: View<'_>, cx: &Cx<'_>) -> Arc<Status> {
         let gathered = self.gathered.as_ref();
         let version = cx.node.changes() + view.features.duties.report().address_changes();
         let key = (cx.clock.unix_seconds, version, cx.stale.is_some());
@@ -321,7 +339,7 @@ impl StatusCollector {
             let assessed = cluster::assess(gathered, view, cx);
             (key, Arc::new(overview::of_cluster(assessed, gathered, view, cx)))
         });
-        cx.respond(client, Response::Status(status.clone()));
+        status.clone()
     }
 
     fn examine(&self, request: &Examination, doctor: &mut Doctor, view: View<'_>, cx: &mut Cx<'_>) {

@@ -49,6 +49,9 @@ pub(crate) fn releases<'a>(gathered: Option<&'a Gathered>, cx: &Cx<'_>) -> Vec<(
 
     let mut releases = Vec::from_iter(releases);
     releases.sort_by_key(|(version, _)| numbers(version));
+    for (_, hosts) in &mut releases {
+        hosts.sort();
+    }
     releases
 }
 

@@ -36,6 +36,7 @@ pub(crate) fn report(has_details: bool, view: View<'_>, cx: &Cx<'_>) -> HostRepo
         site_groups: sites::groups(view),
         site_changes: sites::changes(view, cx),
         job_checks: jobs::own_checks(view, cx),
+        probes_backends: view.backends.has_any(),
         descriptions: if has_details { details::descriptions(view) } else { Vec::new() },
     };
 

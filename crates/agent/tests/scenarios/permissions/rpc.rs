@@ -10,7 +10,7 @@ use villein_agent::io::Input;
 use villein_model::io::{Caller, Conn, ConnEvent};
 use villein_rpc::Request;
 use villein_rpc::kv::KvRequest;
-use villein_rpc::request::{Auth, Handshake};
+use villein_rpc::request::{Auth, Handshake, StatusOf};
 
 const SOURCE: &str = include_str!("../../../../rpc/src/request.rs");
 
@@ -177,4 +177,15 @@ fn entry_of_kv_tokens_admits_its_keys_for_every_caller_and_nothing_else() {
         cluster.client_sends(0, conn, &request("x", "guess").repeat(guesses));
         assert_eq!(cluster.hosts[0].closed.contains(&conn), is_closed);
     }
+}
+
+#[test]
+fn status_with_probes_needs_the_permission_to_drain() {
+    let mut request = Vec::new();
+    let probe = vec!["127.0.0.2:3306".into()];
+    Request::Status(StatusOf { probe, ..StatusOf::default() }).encode(2, &mut request);
+
+    let mut cluster = agent(&json!({}));
+    assert!(is_refused(&mut cluster, 10, (LOOPBACK, Caller::User(1003)), None, &request));
+    assert!(!is_refused(&mut cluster, 11, (LOOPBACK, Caller::User(1002)), None, &request));
 }
