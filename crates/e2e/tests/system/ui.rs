@@ -418,10 +418,20 @@ fn scheduled_job_shows_its_schedule_and_its_last_run() {
     }
     let (net, dir) = (Net::new("runs"), TempDir::new("runs"));
     let job = json!({"name": "backup", "schedule": "0 3 29 2 *", "run": "exit 3"});
-    let _agent = start_with(&net, &dir, ("lb1", 1), json!({"jobs": [job]}));
+    let config = json!({"jobs": [job], "http_addr": ["127.0.0.1:7380"], "snapshot_path": dir.path("snap")});
+    std::fs::write(dir.path("agent.json"), config.to_string()).expect("the directory is writable");
+    let agent =
+        net.agent("lb1", "127.0.0.1", &[&format!("-config-file={}", dir.path("agent.json").display())]);
+    let initialized = net.client(&agent, &["init"]);
+    assert_eq!(initialized.status, Some(0), "{initialized:?}");
+
     let mut browser = Browser::open(&net, &dir, "http://127.0.0.1:7380/");
     browser.wait_until_equal(r"$('runs').rows[0]?.cells[0].innerText.split('\n')", "backup,0 3 29 2 * (UTC)");
     browser.wait_for("Not run yet");
+
+    let started = net.client(&agent, &["jobs", "-run=backup"]);
+    assert!(started.stdout.contains("Started backup on lb1"), "{started:?}");
+    browser.wait_for("Failed with status 3 on lb1");
     assert_eq!(browser.value(MISPLACED), "");
 }
 

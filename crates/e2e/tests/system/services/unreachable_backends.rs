@@ -77,7 +77,7 @@ fn drain_is_refused_right_after_a_firewall_has_blocked_the_other_backend() {
     firewall("-A");
     let refused = drain();
     assert!(
-        refused.stderr.contains("node1 cannot reach any other instance of the service web"),
+        refused.stdout.contains("node1 cannot reach any other instance of the service web"),
         "{refused:?}"
     );
     assert_eq!(refused.status, Some(1));
