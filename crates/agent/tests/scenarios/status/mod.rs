@@ -90,6 +90,22 @@ fn a_partitioned_agent_blames_no_member() {
 }
 
 #[test]
+fn agent_that_was_cut_off_three_times_calls_no_other_flapping() {
+    let mut cluster = plain(0, |_| ());
+    for _ in 0..3 {
+        cluster = after(cluster, 40, |all| all.hosts[0].side = 1);
+        cluster = after(cluster, 90, |all| all.hosts[0].side = 0);
+    }
+
+    // The others are right to report it.
+    for (at, flapping) in [(0, 0), (1, 1)] {
+        let metrics = get(&mut cluster, at, "/metrics");
+        assert!(metrics.contains(&format!("\nvillein_members_flapping {flapping}\n")), "{metrics}");
+    }
+    assert_eq!(status(&mut cluster, "").verdict, "well");
+}
+
+#[test]
 fn partitioned_agent_is_sent_to_the_network() {
     let faults = status(&mut plain(30, |all| all.hosts[0].side = 1), "").faults;
     assert!(faults[0].remedy.starts_with(b"test the network"), "{faults:?}");

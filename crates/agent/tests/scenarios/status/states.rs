@@ -255,17 +255,6 @@ pub(crate) type Row = (&'static str, fn() -> Cluster, &'static str, &'static [&'
 
 pub(crate) const HEALTHY: &[Row] = &[
     ("well", || plain(1, |_| ()), "Nothing is wrong. All 6 hosts are alive.", &[]),
-    (
-        "this host was cut off three times",
-        || {
-            (0..3).fold(cluster(|_, _| ()), |cluster, _| {
-                let cluster = after(cluster, 40, |cluster| cluster.hosts[0].side = 1);
-                after(cluster, 90, |cluster| cluster.hosts[0].side = 0)
-            })
-        },
-        "Nothing is wrong. All 6 hosts are alive.",
-        &[],
-    ),
     ("a single host", || alone(false), "Nothing is wrong. The only host is alive.", &[]),
     (
         "drained",
