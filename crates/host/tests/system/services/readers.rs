@@ -106,7 +106,8 @@ fn assert_master_is_followed(
 ) {
     let [reload, stop] = signals;
     let signal = |signal| kill(master.pid(), signal).expect("the master runs");
-    let first = site.idle_reader(|reader| accepting(reader).len() == 1);
+    // Without `-W`, an HAProxy that has bound its ports looks like a lone one until it forks its worker.
+    let first = site.idle_reader(|reader| matches!(accepting(reader)[..], [worker] if worker != reader.id));
     assert_eq!((first.id.pid, first.shares_network), (master.0.id(), true));
 
     let _old_client = site.hold_connection();
