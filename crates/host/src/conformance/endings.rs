@@ -59,15 +59,19 @@ fn a_leave_over_rpc(run: Run) {
 /// The check gives the agent no extra time, because a script that starts an agent after `leave` does not either.
 fn state_for_next_run(run: Run) {
     let path = temporary("handed-over");
+    // On 127.0.0.1, any other program could take a port in the moment in which it is free.
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let ip = Some([127, 43, high, low].into());
     for round in 0..50 {
         let (snapshot, _) = Snapshot::open(&path).expect("nobody has it any more");
         let kept = Kept { snapshot: Some(snapshot), ..Kept::default() };
-        let agent = AgentThread::start_with(run, "alpha", Extras { kept, ..Extras::default() }, |config| {
-            config.node.snapshot = true;
-            config.node.leave_propagate_delay = Duration::ZERO;
-            // Until a child runs its own program, it has copies of all open descriptors.
-            config.dynamic.handlers = vec![Handler::parse(b"member-leave=true").expect("a handler")];
-        });
+        let agent =
+            AgentThread::start_with(run, "alpha", Extras { kept, ip, ..Extras::default() }, |config| {
+                config.node.snapshot = true;
+                config.node.leave_propagate_delay = Duration::ZERO;
+                // Until a child runs its own program, it has copies of all open descriptors.
+                config.dynamic.handlers = vec![Handler::parse(b"member-leave=true").expect("a handler")];
+            });
         let mut clients = [agent.greeted(), agent.greeted()];
         // A client that monitors the log has more to read at the end.
         clients[1]

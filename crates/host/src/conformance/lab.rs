@@ -81,6 +81,8 @@ pub(super) struct Extras {
     pub(super) multicast: Vec<Pair>,
     /// Whether the agent handles the signals of the process.
     pub(super) signals: bool,
+    /// Its address, if that is not [`LOOPBACK`].
+    pub(super) ip: Option<IpAddr>,
 }
 
 /// Agent on its own thread.
@@ -107,10 +109,11 @@ impl AgentThread {
         extras: Extras,
         change: impl FnOnce(&mut Settings),
     ) -> AgentThread {
-        let gossip = bind::gossip(LOOPBACK, 0).expect("there are free ports");
-        let (rpc, rpc_text, _) = bind::tcp_for_clients("127.0.0.1:0").expect("there are free ports");
+        let ip = extras.ip.unwrap_or(LOOPBACK);
+        let gossip = bind::gossip(ip, 0).expect("there are free ports");
+        let (rpc, rpc_text, _) = bind::tcp_for_clients(&format!("{ip}:0")).expect("there are free ports");
         let rpc_addr = rpc.local_addr().expect("it is bound");
-        let gossip_addr = SocketAddr::new(LOOPBACK, gossip.port);
+        let gossip_addr = SocketAddr::new(ip, gossip.port);
         let mut config = config(name, gossip_addr, &rpc_text);
         change(&mut config);
         let screen = Screen::default();
