@@ -140,9 +140,7 @@ impl<'a> Site<'a> {
         }
         site.form_cluster();
 
-        for host in LOAD_BALANCERS {
-            site.start_load_balancer(host);
-        }
+        site.start_load_balancers();
         site.wait_for(UNRELATED, "duties", "waiting:");
         if has_backstop {
             site.add_site_check(UNRELATED);
@@ -267,6 +265,24 @@ impl<'a> Site<'a> {
     }
 
     /// Starts or restarts HAProxy, once its file is complete.
+    /// The leader goes first. If its standby passed the duty's check sooner, the address would move, with a warning.
+    fn start_load_balancers(&mut self) {
+        wait_until(
+            "a host has the floating address",
+            || pause_unless(self.holder().is_some()),
+            || self.describe(),
+        );
+        let leader = self.holder().expect("it keeps the address while all checks fail");
+        self.start_load_balancer(leader);
+
+        let passes =
+            || !self.villein(leader, &format!("status {leader}")).stdout.contains("unhealthy leader");
+        wait_until("the leader passes its check", || pause_unless(passes()), || self.describe());
+        for standby in LOAD_BALANCERS.into_iter().filter(|host| *host != leader) {
+            self.start_load_balancer(standby);
+        }
+    }
+
     fn start_load_balancer(&mut self, host: &'static str) {
         let is_complete = || {
             let file = self.read(host, GENERATED_FILE);
