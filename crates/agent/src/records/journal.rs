@@ -32,7 +32,7 @@ const WHY_RECENT: Duration = Duration::from_mins(5);
 /// Time between the failure of a member and its return in which no agent is restarted, so that it was there all the time.
 const WHY_RESTART: Duration = Duration::from_millis(500);
 
-/// Time that an agent may need from the first failure in a partition to its conclusion that it is cut off.
+/// Time that an agent may need from the first failure in a partition to its conclusion that it is partitioned.
 const WHY_PARTITION: Duration = Duration::from_mins(5);
 
 /// Something that an agent saw of a member, or heard of it.
@@ -234,7 +234,7 @@ impl Journal {
         self.has_new_failures |= what == Observation::CalledFailed;
     }
 
-    /// This agent is cut off, so the recent failures that still last are its own. Their traces stay, but they no longer count.
+    /// This agent is partitioned, so its recent, ongoing failures of members say nothing about them. It stops counting those.
     pub(crate) fn on_partitioned(&mut self, now: Instant) {
         self.has_new_failures = false;
         for record in self.members.values_mut() {
