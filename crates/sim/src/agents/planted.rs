@@ -117,11 +117,13 @@ pub enum Fault {
     ForgottenClaim,
     /// An agent ignores the guards of jobs.
     LostJobReports,
+    /// An agent learns too late that a backend has accepted its connection.
+    LateProbeResults,
 }
 
 impl Fault {
     /// Each fault with the rule that must notice it.
-    pub(super) const ALL: [(Fault, Rule); 56] = [
+    pub(super) const ALL: [(Fault, Rule); 57] = [
         (Fault::EarlyConfirmation, Rule::DrainedGetsNoTraffic),
         (Fault::DrainNotStored, Rule::OutcomeIsTrue),
         (Fault::SnapshotOverridesCluster, Rule::BalancersFollow),
@@ -178,6 +180,7 @@ impl Fault {
         (Fault::DrainNotStored, Rule::JobAvoidsOut),
         (Fault::LostJobReports, Rule::JobRunsAgain),
         (Fault::SilentStatus, Rule::JobStatusIsTrue),
+        (Fault::LateProbeResults, Rule::ProbesAreTrue),
     ];
 
     /// A world in which the fault may break this rule.
@@ -189,7 +192,7 @@ impl Fault {
             Rule::RollbackIsPartial | Rule::ReloadIsTrue | Rule::NamedInstanceIsMeant => {
                 Plan::draw_aimed(seed, Some(rule))
             }
-            Rule::CommandsAnswer => Plan::draw_random(seed),
+            Rule::CommandsAnswer | Rule::ProbesAreTrue => Plan::draw_random(seed),
             Rule::NoAddressTwice
             | Rule::DrainIsLoaded
             | Rule::RefusedIsUnapplied

@@ -32,6 +32,8 @@ pub struct Features {
     pub job: Option<Zones>,
     /// Set if the load balancers mirror a prefix into a directory, and list that in a file.
     pub mirror: Option<Reloads>,
+    /// Whether the load balancers probe the backends of the web service.
+    pub probes_backends: bool,
 }
 
 /// The `reload` commands of a mirrored directory and of the file that lists it.
@@ -105,7 +107,7 @@ impl Plan {
         self.has_frontend(host) || self.holds_keys(host)
     }
 
-    /// Gives a site to half of the worlds with a duty, and twins to a third of those with instances.
+    /// Gives a site to half of the worlds with a duty, twins to a third of those with instances, and probes to half of all.
     pub(super) fn draw_features(&mut self) {
         let rng = &mut self.seed.rng("features");
         let [has_site, has_twins] = [2, 3].map(|one_in| rng.below(one_in) == 0);
@@ -116,6 +118,15 @@ impl Plan {
             self.add_twins();
         }
         self.scatter(&[Kind::Inspect], 3, self.roles.len(), rng);
+        if rng.below(2) == 0 {
+            self.add_probes();
+        }
+    }
+
+    fn add_probes(&mut self) {
+        let rng = &mut self.seed.rng("probes");
+        self.features.probes_backends = true;
+        self.scatter(&[Kind::ProbeBackends], 12, self.roles.len(), rng);
     }
 
     pub(in crate::agents) fn add_site(&mut self) {

@@ -177,6 +177,8 @@ operations! {
     ListJobs,
     /// SIGHUP, with the job added or removed
     ToggleJob,
+    /// The request with which `villein drain` has the load balancers probe their backends
+    ProbeBackends,
 }
 
 impl Kind {
@@ -231,7 +233,7 @@ impl Kind {
             &Kind::OF_MIRROR,
             &Kind::OF_TWINS,
             &Kind::OF_JOB,
-            &[Kind::Inspect],
+            &[Kind::Inspect, Kind::ProbeBackends],
         ];
         groups.iter().any(|kinds| kinds.contains(&self))
     }
@@ -379,6 +381,7 @@ impl Operation {
             Kind::RunJob => Operation::RunJob,
             Kind::ListJobs => Operation::ListJobs,
             Kind::ToggleJob => Operation::ToggleJob,
+            Kind::ProbeBackends => Operation::ProbeBackends,
             _ => unreachable!("{kind:?} needs no feature"),
         }
     }

@@ -1,6 +1,7 @@
 //! The promises of the manual, as rules about a world. This file has those that hold at every step, and [`rest`] those
 //! that hold when all faults are over. Each has a test that breaks it.
 
+mod backends;
 mod consumers;
 mod diagnosis;
 pub(super) mod instances;
@@ -100,6 +101,8 @@ pub enum Rule {
     SecretsStayReadable,
     /// A command that names an instance acts on that instance, and on no other.
     NamedInstanceIsMeant,
+    /// Before a drain, a load balancer calls a backend unreachable only if a connection to it has failed since the request.
+    ProbesAreTrue,
     /// A command that only reads gets its answer within a bound.
     CommandsAnswer,
     /// No event runs twice on a host, or after a refusal, or on a host that is newer than the event.
@@ -237,6 +240,7 @@ impl Oracle {
         self.mirrors(world)?;
         self.reloads(world)?;
         self.twins(world)?;
+        self.backends(world)?;
 
         world.follow_inspections();
         for Inspection { host, command, sent, .. } in &world.env.inspections {

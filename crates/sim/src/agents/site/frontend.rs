@@ -150,20 +150,23 @@ impl SiteWorld<'_> {
         self.hosts.iter().find(|host| host.work.kernel.floating(self.now) > 0).map(|host| host.id)
     }
 
+    pub(super) fn reaches_over_tcp(&self, from: HostId, to: HostId) -> bool {
+        let is_open = |from, to| self.network.is_open(self.now, from, to, Transport::Tcp);
+        self.hosts[to.index()].has_power && (from == to || is_open(from, to) && is_open(to, from))
+    }
+
     /// What a client on one host gets from the frontend of another.
     pub(in crate::agents) fn request_site(&self, client: HostId, server: Option<HostId>) -> Answer {
-        let is_open = |from, to| self.network.is_open(self.now, from, to, Transport::Tcp);
-        let reaches = |from, to: HostId| {
-            self.hosts[to.index()].has_power && (from == to || is_open(from, to) && is_open(to, from))
+        let Some(server) = server.filter(|server| self.reaches_over_tcp(client, *server)) else {
+            return Answer::Timeout;
         };
-        let Some(server) = server.filter(|server| reaches(client, *server)) else { return Answer::Timeout };
         let host = &self.hosts[server.index()];
         let Some(running) = &host.frontend.running else { return Answer::Refused };
 
         let works = |backend: &HostId| {
             let is_up =
                 self.hosts[backend.index()].down_since(Scope::Service(Service::Web), self.now).is_none();
-            is_up && reaches(server, *backend)
+            is_up && self.reaches_over_tcp(server, *backend)
         };
         if host.certificate.on_disk.not_after < self.clock(client).unix_seconds {
             Answer::Expired

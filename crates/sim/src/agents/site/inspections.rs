@@ -44,11 +44,12 @@ impl SiteWorld<'_> {
         self.await_answer(id, &all[usize::from(choice) % all.len()]);
     }
 
-    /// Sends a request that only reads, and expects its answer.
-    pub(super) fn await_answer(&mut self, id: HostId, request: &Request) {
-        let Some(conn) = self.send_plain(id, request) else { return };
+    /// Sends a request that only reads, and expects its answer. Returns the number of its connection.
+    pub(super) fn await_answer(&mut self, id: HostId, request: &Request) -> Option<u64> {
+        let conn = self.send_plain(id, request)?;
         let command = String::from_utf8_lossy(request.command()).into_owned();
         self.env.inspections.push(Inspection { conn, host: id, command, sent: self.now });
+        Some(conn)
     }
 
     /// Forgets the commands that have ended.

@@ -1,6 +1,7 @@
 //! What a host of a site has beside its agent: configuration, services, children, the load balancer, and listeners.
 
 use super::SiteHost;
+use super::backends::{self, BACKENDS_TEMPLATE};
 use super::certificates::{self, Certificate, TLS_ADDRESS};
 use super::children::{Child, ChildKey};
 use super::consumers::Answers;
@@ -307,6 +308,7 @@ impl Machine {
             files.push(json!({"path": SETTING_FILE, "template": SETTING_TEMPLATE.0, "at_least": 0}));
         }
         files.extend(plan.features.mirror.into_iter().flat_map(mirror::file_entries));
+        files.extend(plan.features.probes_backends.then(backends::file_entry));
         files
     }
 
@@ -400,6 +402,7 @@ impl SiteHost {
                 SETTING_TEMPLATE,
                 SECRET_TEMPLATE,
                 LISTING_TEMPLATE,
+                BACKENDS_TEMPLATE,
                 FOREIGN_FILE,
             ]
             .map(|(path, text)| (path.to_owned(), text.into())),

@@ -4,6 +4,7 @@
 //! nothing.
 
 mod applications;
+mod backends;
 mod certificates;
 pub(super) mod children;
 pub(super) mod clients;
@@ -76,6 +77,7 @@ pub(super) struct Site<'a> {
     /// The connections of the commands that change mirrored keys.
     mirror_calls: Vec<u64>,
     pub(super) inspections: Vec<inspections::Inspection>,
+    pub(super) backend_probes: backends::BackendProbes,
     /// The settings and the RPC commands that its agents have got; `None` unless a test asks for them.
     pub(super) usage: Option<Usage>,
     /// Commands that wait for an agent, by the number of their connection.
@@ -176,6 +178,7 @@ impl Environment for Site<'_> {
             Action::ProbeAccepts { id, addr, .. } => world.probe_container(host, id, addr),
             Action::UnixRequest { id, request, .. } => world.on_docker_request(host, id, request),
             Action::UnixClose(id) => drop(world.hosts[host.index()].docker.waiting.remove(&id)),
+            Action::Probe { id, probe } => world.connect_to_backend(host, id, probe),
             Action::ProbeUrl { id, probe } => world.probe_url(host, id, probe),
             Action::Conn { conn: Conn::Http(conn), op } if conn & consumers::SINGLE_REQUEST != 0 => {
                 world.on_single_response(host, conn, op);
@@ -264,6 +267,7 @@ impl<'a> SiteWorld<'a> {
             secret_clients: secrets::SecretClients::default(),
             mirror_calls: Vec::new(),
             inspections: Vec::new(),
+            backend_probes: backends::BackendProbes::default(),
             usage: plan.records_usage.then(Usage::default),
             clients: BTreeMap::new(),
             replies: BTreeMap::new(),

@@ -173,7 +173,8 @@ impl SiteWorld<'_> {
             Operation::DeleteMirrored(slot) => self.change_mirrored(id, slot..slot + 1, None),
             Operation::ClearMirrored => self.change_mirrored(id, 0..MIRRORED, None),
             Operation::RunJob => self.request_run(id),
-            Operation::ListJobs => self.await_answer(id, &Request::Jobs),
+            Operation::ListJobs => _ = self.await_answer(id, &Request::Jobs),
+            Operation::ProbeBackends => self.request_probes(id),
             Operation::ToggleJob => self.reconfigure(id, operation),
             operation => self.operate_on_twins(id, operation),
         }
