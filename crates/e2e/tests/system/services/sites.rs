@@ -261,7 +261,7 @@ fn add_a_site(cluster: &Cluster) {
     );
 }
 
-/// Both programs would load these certificates, and clients would then refuse the sites.
+/// Both programs would load the first two certificates, and clients would then refuse the sites. The third lacks its key.
 fn store_wrong_certificates(cluster: &Cluster) {
     cluster.issue("other.test", ECDSA);
     cluster.store("site1.test");
@@ -271,6 +271,11 @@ fn store_wrong_certificates(cluster: &Cluster) {
     cluster.authority.shell("openssl x509 -in leaf -days -1 -key key | cat - key > value");
     cluster.store("site1.test");
     cluster.reports(&["'tls/site1.test' is not written: check: exit status 11"]);
+
+    cluster.issue("site1.test", ECDSA);
+    cluster.authority.shell("cp leaf value");
+    cluster.store("site1.test");
+    cluster.reports(&["'tls/site1.test' is not written: check: exit status 13"]);
 
     cluster.answers("https://site1.test/", "site1 200");
     cluster.certify("site1.test", ECDSA);
