@@ -113,7 +113,7 @@ impl StoredHistory {
 
 /// Whether the failures that this agent sees say nothing about the others. In a pair, the failure of the other host is believed.
 #[inline]
-fn is_cut_off(cx: &Cx<'_>) -> bool {
+fn is_partitioned(cx: &Cx<'_>) -> bool {
     cx.stale.is_some_and(|reason| reason.is_fault() || reason == StaleReason::Rejoining)
         && cx.node.stats().members > 2
 }
@@ -127,7 +127,7 @@ impl Part for StoredHistory {
             Input::Start => self.open(cx),
             Input::Reload if self.file == FileState::Unused && is_wanted(cx) => self.open(cx),
             Input::Tick => {
-                if self.journal.has_new_failures && is_cut_off(cx) {
+                if self.journal.has_new_failures && is_partitioned(cx) {
                     self.journal.on_partitioned(cx.clock.now);
                 }
                 if self.deadline().is_some_and(|due| due <= cx.clock.now) {

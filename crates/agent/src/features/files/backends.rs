@@ -1,4 +1,4 @@
-//! The backends that a file lists. `records/backends.rs` connects to them.
+//! The backends that a file lists. `monitor/backends.rs` connects to them.
 //!
 //! Invariant: a backend was given to the template, and its address and port are in the output. So a peer can direct a
 //! connection only to where the file sends traffic anyway.

@@ -90,7 +90,7 @@ fn a_partitioned_agent_blames_no_member() {
 }
 
 #[test]
-fn agent_that_was_cut_off_three_times_calls_no_other_flapping() {
+fn agent_that_was_partitioned_three_times_calls_no_other_flapping() {
     let mut cluster = plain(0, |_| ());
     for _ in 0..3 {
         cluster = after(cluster, 40, |all| all.hosts[0].side = 1);
