@@ -4,7 +4,7 @@ use crate::{cargo, deny, tidy};
 use std::process::Command;
 
 /// What clippy checks.
-const CLIPPY: [&[&str]; 4] = [
+const CLIPPY: [&[&str]; 5] = [
     &["--workspace", "--all-targets"],
     // `--all-targets` leaves out targets with `test = false`, even if `--test` names them.
     &["--workspace", "--test=system", "--test=extended"],
@@ -12,6 +12,8 @@ const CLIPPY: [&[&str]; 4] = [
     // third-party crates have the features with which they are checked already.
     &["--package=villein", "--package=villein-cli", "--lib"],
     &["--package=villein", "--no-default-features", "--lib"],
+    // The simulator and the benchmark as `cargo xtask campaign` and `bench` build them: without the features that the binary enables.
+    &["--package=villein-sim", "--package=villein-bench"],
 ];
 
 /// The checks that take seconds.
