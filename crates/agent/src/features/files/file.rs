@@ -292,9 +292,11 @@ impl GeneratedFile {
         self.template_use = TemplateUse::Keep;
     }
 
-    /// An update has succeeded with its template.
+    /// An update has succeeded with its template, or a reload has refused the one on disk, which no retry may then read.
     pub(super) fn keep_template(&mut self) {
-        self.template_use = TemplateUse::Keep;
+        if self.template.is_some() {
+            self.template_use = TemplateUse::Keep;
+        }
     }
 
     /// The template that it was last made from, or is about to be.
