@@ -62,9 +62,10 @@ impl Oracle {
     fn rollback(&mut self, host: &SiteHost, command: &Command, report: &ReloadReport) -> Verdict {
         let edition = Some(command.edition.number);
         let in_effect @ [tag, file, frontend] = host.editions_in_effect();
-        let is_only_file = report.restored.iter().all(|path| *path == FRONTEND_FILE);
+        let is_only_changed =
+            report.restored.iter().all(|path| *path == FRONTEND_FILE) || host.may_change_other_files(command);
         let is_restored = !report.has_recovered || file != edition && frontend != edition;
-        self.require(Rule::RollbackIsPartial, is_only_file && is_restored && tag == edition, || {
+        self.require(Rule::RollbackIsPartial, is_only_changed && is_restored && tag == edition, || {
             format!(
                 "{} has restored {:?} after edition {edition:?}, but its tag, file and frontend have {in_effect:?}",
                 name(host.id),

@@ -50,6 +50,8 @@ pub(in crate::agents) struct Editions {
     /// The agent's record of refusals when the edition on disk was saved.
     earlier_record: Option<Text>,
     pub(in crate::agents) command: Option<Command>,
+    /// The version of the load balancer's `reload` that the last successful command has applied. SIGHUP may hold a newer one back.
+    applied_reload_version: u32,
     /// When the agent has last read its settings without a preview.
     read_at: Instant,
     /// How far it has read its templates after that.
@@ -76,6 +78,8 @@ pub(in crate::agents) struct Command {
     pub(in crate::agents) is_overtaken: bool,
     /// Whether this host's own frontend has answered each site check before it loaded this edition; `None` without a request.
     pub(in crate::agents) had_served: Option<bool>,
+    /// The version of the load balancer's `reload` on disk.
+    reload_version: u32,
 }
 
 /// A command that has ended. It has no report if the request has failed.
@@ -123,6 +127,12 @@ impl SiteHost {
     /// The editions whose tag it announces, whose file it has, or which its frontend runs.
     pub(in crate::agents) fn editions_in_effect(&self) -> [Option<u64>; 3] {
         [self.announced_edition(), self.frontend_file().map(|file| file.edition), self.frontend.edition()]
+    }
+
+    /// Whether a command may have changed more files than the frontend's. It also applies the entries that were held back
+    /// before, and has to count a template as changed if a slow disk has kept it from the preview.
+    pub(in crate::agents) fn may_change_other_files(&self, command: &Command) -> bool {
+        command.reload_version != self.editions.applied_reload_version || self.slow_until > command.began
     }
 
     pub(in crate::agents) fn announced_edition(&self) -> Option<u64> {
@@ -183,6 +193,7 @@ impl SiteWorld<'_> {
         let flags = Reload { is_forced: is_forced || self.has(Fault::AlwaysForced), ..Reload::default() };
         let Some(conn) = self.send_plain(id, &Request::Reload(flags)) else { return };
         let began = self.now;
+        let reload_version = self.hosts[id.index()].reload_version;
         let editions = &mut self.hosts[id.index()].editions;
         // An agent that has yet to read its templates gets the new one without a preview, and without checks.
         let is_previewed = !self.env.plan.has_frontend(id) || editions.templates == Reading::Done;
@@ -190,8 +201,16 @@ impl SiteWorld<'_> {
         let had_served = (!is_previewed).then_some(false);
         let earlier_keys = editions.keys();
         editions.possible_keys.push(keys);
-        editions.command =
-            Some(Command { conn, edition, is_forced, began, earlier_keys, is_overtaken: false, had_served });
+        editions.command = Some(Command {
+            conn,
+            edition,
+            is_forced,
+            began,
+            earlier_keys,
+            is_overtaken: false,
+            had_served,
+            reload_version,
+        });
     }
 
     pub(super) fn preflight(&mut self, id: HostId) {
@@ -272,6 +291,9 @@ impl SiteWorld<'_> {
             editions.unapplied.remove(&command.edition.number);
         }
         editions.is_applied |= report.as_ref().is_some_and(|report| report.is_applied);
+        if result == "applied" {
+            editions.applied_reload_version = command.reload_version;
+        }
         if !may_have_applied && !command.is_overtaken {
             editions.possible_keys.pop();
         }
