@@ -1,7 +1,7 @@
 //! The rules about `villein reload`, the frontends and the floating addresses.
 
 use super::{Oracle, Rule, Verdict};
-use crate::agents::plan::{Scope, Service, Template, name};
+use crate::agents::plan::{Plan, Scope, Service, Template, name};
 use crate::agents::site::editions::{Command, Ended};
 use crate::agents::site::frontend::FRONTEND_FILE;
 use crate::agents::site::{SiteHost, SiteWorld};
@@ -21,7 +21,7 @@ impl Oracle {
             // A signal applies the edition on disk once more, and so may a start.
             let Some(host) = world.running(host).filter(|_| !command.is_overtaken) else { continue };
             if !report.restored.is_empty() {
-                self.rollback(host, &command, &report)?;
+                self.rollback(host, &command, &report, world.env.plan)?;
             } else if report.failures.is_empty() && world.env.plan.has_frontend(host.id) {
                 self.success(host, &command, &report)?;
             }
@@ -59,11 +59,16 @@ impl Oracle {
         })
     }
 
-    fn rollback(&mut self, host: &SiteHost, command: &Command, report: &ReloadReport) -> Verdict {
+    fn rollback(
+        &mut self,
+        host: &SiteHost,
+        command: &Command,
+        report: &ReloadReport,
+        plan: &Plan,
+    ) -> Verdict {
         let edition = Some(command.edition.number);
         let in_effect @ [tag, file, frontend] = host.editions_in_effect();
-        let is_only_changed =
-            report.restored.iter().all(|path| *path == FRONTEND_FILE) || host.may_change_other_files(command);
+        let is_only_changed = report.restored.iter().all(|path| host.may_change(command, path, plan));
         let is_restored = !report.has_recovered || file != edition && frontend != edition;
         self.require(Rule::RollbackIsPartial, is_only_changed && is_restored && tag == edition, || {
             format!(

@@ -9,9 +9,10 @@ use super::clients::decode;
 use super::frontend::{FRONTEND_FILE, FRONTEND_TEMPLATE};
 use super::secrets::Keys;
 use super::{SiteHost, SiteWorld};
-use crate::agents::plan::{KeyChange, Template};
+use crate::agents::plan::{KeyChange, Plan, Template};
 use crate::agents::planted::Fault;
 use crate::network::HostId;
+use serde_json::Value;
 use villein_agent::io::Input;
 use villein_core::text::Text;
 use villein_core::time::{Duration, Instant};
@@ -129,10 +130,19 @@ impl SiteHost {
         [self.announced_edition(), self.frontend_file().map(|file| file.edition), self.frontend.edition()]
     }
 
-    /// Whether a command may have changed more files than the frontend's. It also applies the entries that were held back
+    /// Whether a command may have changed this file. It also applies the load balancer's entries if they were held back
     /// before, and has to count a template as changed if a slow disk has kept it from the preview.
-    pub(in crate::agents) fn may_change_other_files(&self, command: &Command) -> bool {
-        command.reload_version != self.editions.applied_reload_version || self.slow_until > command.began
+    pub(in crate::agents) fn may_change(&self, command: &Command, path: &Text, plan: &Plan) -> bool {
+        let has_new_reload = command.reload_version != self.editions.applied_reload_version;
+        let was_slow = self.slow_until > command.began;
+        let may_differ = |entry: &Value| {
+            has_new_reload && entry["reload"] == self.reload_command()
+                || was_slow && entry["template"].is_string()
+        };
+
+        let config: Value = serde_json::from_slice(&self.config_file(plan).bytes).expect("it is JSON");
+        let mut entries = config["files"].as_array().into_iter().flatten();
+        *path == FRONTEND_FILE || entries.any(|entry| entry["path"] == path.to_string() && may_differ(entry))
     }
 
     pub(in crate::agents) fn announced_edition(&self) -> Option<u64> {
@@ -286,8 +296,7 @@ impl SiteWorld<'_> {
         if was_previewed && !command.is_overtaken && report.as_ref().is_some_and(holds_template_back) {
             editions.held_back = Some(command.edition.number);
         }
-        // Without a verdict, a file that fails may read its template again.
-        if may_have_applied || report.is_none() {
+        if may_have_applied {
             editions.unapplied.remove(&command.edition.number);
         }
         editions.is_applied |= report.as_ref().is_some_and(|report| report.is_applied);

@@ -315,12 +315,16 @@ impl Machine {
     fn file_entry(&self, service: Service, plan: &Plan) -> Value {
         let mut entry = json!({
             "path": proxy_file(service), "template": TEMPLATE.0, "service": service.name(),
-            "reload": format!("reload-{}", self.reload_version), "at_least": plan.at_least,
+            "reload": self.reload_command(), "at_least": plan.at_least,
         });
         if self.has_silent_proxy() {
             entry["loaded"] = LOADED.into();
         }
         entry
+    }
+
+    pub(super) fn reload_command(&self) -> String {
+        format!("reload-{}", self.reload_version)
     }
 
     /// Whether its load balancer rejects files without failing the reload command, so that only `loaded` can tell.
