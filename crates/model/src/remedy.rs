@@ -213,7 +213,7 @@ remedies! {
     second_program() = "on that host, find the leftover process with 'ss -ltnp', and end it; the agent keeps looking";
     vanished_program(log) = "on that host, read why in {log}, and start the program; to stop it on purpose, run 'villein drain' first, or remove the file's entry";
     unwritable_file(path) = "give the agent write access, or the next update will fail; see 'namei -l {path}', and ReadWritePaths in 'systemctl cat villein'";
-    failing_file_with_keys(template) = "on that host, see the file or the error with 'sudo villein render {template}', and run its check and reload commands by hand; the agent retries automatically";
+    failing_file_with_keys(template) = "on that host, see the file or the error with 'sudo villein render {template}', and run its check and reload commands by hand; the agent retries automatically, and 'villein reload' applies a corrected template";
     slow_file_command() = "on that host, find the command with 'systemctl status villein'; the agent ends it after 100 s, and retries";
     too_few_members() = "bring back the members that 'villein members' or 'villein services' shows as out, or lower 'at_least'";
     kept_instances(service) = "'villein services {service}' shows why each instance is out of service; the file is updated when one is back";

@@ -76,9 +76,6 @@ impl Agent {
     /// `villein reload` has changed nothing.
     pub(super) fn on_config_refused(&mut self, verdict: &Verdict, out: &mut Outbox) {
         self.record_refusal(verdict, out);
-        if verdict.holds_files {
-            self.send(files::Input::Refused, out);
-        }
         self.on_setback(Setback::Refused);
     }
 

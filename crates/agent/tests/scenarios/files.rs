@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 
 use crate::lab::Configure;
 use crate::lab::cluster::{Cluster, config_of};
+use serde_json::json;
 use villein_agent::io::Input;
 use villein_agent::limits::FILE_ROUNDS;
 use villein_config::raw::{RawCheck, RawFile, RawService};
 use villein_config::{File, Settings};
 use villein_core::snapshot::Snapshot;
 use villein_core::time::Duration;
-use villein_model::io::{ProcessEnv, Signal};
+use villein_model::io::{ConfigFile, ProcessEnv, Signal};
 use villein_rpc::Request;
 use villein_rpc::request::{Drain, Heed, TagChange};
 
@@ -140,9 +141,28 @@ fn a_file_that_fails_changes_nothing_for_the_others_of_its_service() {
     cluster.hosts[2].files.remove("/lb.cfg");
     cluster.pass(SECOND * 60);
     assert_eq!(texts(&cluster), ["alpha beta gamma\n", "old"]);
-    cluster.hosts[2].files.insert("/other.j2".to_owned(), "mended".into());
-    cluster.pass(SECOND * 300);
-    assert_eq!(texts(&cluster)[1], "mended");
+}
+
+#[test]
+fn retries_wait_for_a_missing_template_but_only_a_reload_applies_an_edit() {
+    let (path, template) = ("/other.cfg", "/other.j2");
+    let mut cluster =
+        three(&[RawFile { path: Some(path.into()), template: Some(template.into()), ..RawFile::default() }]);
+    let mut save = |text: &str| {
+        cluster.hosts[2].files.insert(template.to_owned(), text.into());
+        cluster.pass(SECOND * 600);
+    };
+    save("{% for");
+    save("mended");
+    assert!(cluster.log_since(2, 0).contains("cannot update file /other.cfg: /other.j2:1"));
+    assert_eq!(cluster.hosts[2].file(path), "");
+
+    let config = json!({"files": [{"path": path, "template": template}]});
+    let config = ConfigFile { path: "c.json".to_owned(), bytes: config.to_string().into() };
+    cluster.give(2, Input::Signal(Signal::Hangup));
+    cluster.give(2, Input::ConfigRead(Ok(vec![config].into())));
+    cluster.pass(SECOND * 5);
+    assert_eq!(cluster.hosts[2].file(path), "mended");
 }
 
 #[test]

@@ -57,7 +57,9 @@ pub(super) struct GeneratedFile {
     template: Option<Template>,
     /// The services that its text names. Finding them compiles it, so that is done only when it changes.
     named_services: BTreeSet<String>,
-    template_use: TemplateUse,
+    /// Whether the next update reads the template from the disk. Once read, it belongs to the running generation: a retry that
+    /// read it again would apply an edit that no preview has judged.
+    must_read_template: bool,
     /// Reason why the file stays as it is, if it was logged.
     held_for: Option<HoldReason>,
     /// Why the last attempt to write it has failed.
@@ -107,16 +109,6 @@ pub(super) struct GeneratedFile {
     pub(super) report: FileReport,
 }
 
-/// What the next update does about the template.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TemplateUse {
-    Read,
-    /// It was read from the disk, and no update has succeeded with it yet. A failure has it read again, in case it was corrected.
-    Try,
-    /// It is part of the running generation, which only a reload changes.
-    Keep,
-}
-
 /// How far a file has followed the last change of its inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
@@ -141,7 +133,7 @@ impl GeneratedFile {
             basis: Basis::Present,
             template: None,
             named_services: BTreeSet::new(),
-            template_use: TemplateUse::Read,
+            must_read_template: true,
             held_for: None,
             fault: None,
             lack: None,
@@ -253,7 +245,7 @@ impl GeneratedFile {
     /// The template that must be read before the contents can be made.
     pub(super) fn unread_template(&self) -> Option<&Path> {
         match &self.rule.source {
-            Source::Template(path) if self.template_use == TemplateUse::Read => Some(path),
+            Source::Template(path) if self.must_read_template => Some(path),
             _ => None,
         }
     }
@@ -272,31 +264,20 @@ impl GeneratedFile {
         let Source::Template(path) = &self.rule.source else { return Ok(()) };
         let bytes = read?.ok_or_else(|| format!("open {}: no such file or directory", path.display()))?;
         self.set_template(Some(Template::read(path, &bytes)?));
-        self.template_use = TemplateUse::Try;
         Ok(())
     }
 
     /// Takes the template of another generation. Without one, the next update reads it from the disk.
     pub(super) fn set_template(&mut self, template: Option<Template>) {
         self.pending = None;
-        let Some(template) = template else {
-            self.template_use = TemplateUse::Read;
-            return;
-        };
+        self.must_read_template = template.is_none();
+        let Some(template) = template else { return };
 
         if self.template.as_ref() != Some(&template) {
             self.lookups = template.reads_values().then(|| Lookups::new(&template));
             self.named_services = template.named_services();
         }
         self.template = Some(template);
-        self.template_use = TemplateUse::Keep;
-    }
-
-    /// An update has succeeded with its template, or a reload has refused the one on disk, which no retry may then read.
-    pub(super) fn keep_template(&mut self) {
-        if self.template.is_some() {
-            self.template_use = TemplateUse::Keep;
-        }
     }
 
     /// The template that it was last made from, or is about to be.
@@ -421,9 +402,6 @@ impl GeneratedFile {
                 }
             }
             Err(why) => {
-                if self.template_use == TemplateUse::Try {
-                    self.template_use = TemplateUse::Read;
-                }
                 self.dependencies = None;
                 let why = escape::line(why.as_bytes()).into_owned();
                 if was_tried {

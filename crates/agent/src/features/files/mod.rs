@@ -122,8 +122,6 @@ pub(crate) enum Input<'a> {
     Reload,
     /// Follows a `Reload` with the templates that a preview has judged, or goes back to an earlier generation.
     Switch(Generation),
-    /// A reload has refused the templates on disk.
-    Refused,
     /// Whether a site check or the check of a floating address passes at this host.
     Serving(bool),
     Stop,
@@ -207,7 +205,6 @@ impl Files {
                 self.switch(Generation::unread(&cx.settings.dynamic.files), Purpose::Request, cx);
             }
             Input::Switch(generation) => self.switch(generation, Purpose::Request, cx),
-            Input::Refused => self.groups.files_mut().for_each(GeneratedFile::keep_template),
             Input::Serving(is_serving) => {
                 self.is_serving = is_serving;
                 self.groups.change(|group| group.program.is_serving = is_serving);

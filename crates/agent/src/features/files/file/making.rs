@@ -181,7 +181,7 @@ impl GeneratedFile {
         self.note_site_faults(made.site_faults, cx.clock.now);
 
         if made.members < self.rule.at_least {
-            // A template that fails for too many members is broken, so it is retried in case someone fixes it.
+            // A template that fails for too many members is broken, which is a failure and no shortage.
             let is_broken = template.is_some() && made.members + made.left_out >= self.rule.at_least;
             self.lack = (!is_broken).then(|| Lack::Lasting(self.too_few()));
             self.report.lacking = shortage::lacking(&self.rule, cx);

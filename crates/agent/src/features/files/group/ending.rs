@@ -157,9 +157,6 @@ impl Group {
         } else if end.fault.is_some() && self.is_host_stopping {
             file.end_in_shutdown(cx);
         } else if !(record.purpose == Purpose::Look && end.change == Ok(Change::None)) {
-            if end.change.is_ok() && !record.is_superseded {
-                file.keep_template();
-            }
             file.end(end, pause, cx);
             manifest.on_round_ended(file);
         }
