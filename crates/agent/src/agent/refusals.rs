@@ -3,7 +3,7 @@
 //! `ops/reload` judges, and `records/refused.rs` remembers. Invariant: every other setting comes from the disk.
 
 use super::Agent;
-use crate::cx::effect::{Effect, SignalStep};
+use crate::cx::effect::SignalStep;
 use crate::cx::state_file::StateFile;
 use crate::features::{cluster, files};
 use crate::io::Outbox;
@@ -116,8 +116,6 @@ impl Agent {
         if is_first {
             self.send(cluster::Input::ConfigRead, out);
         }
-        // This follows the effects of the reload, which may revoke the access of a client that waits.
-        self.effects.push_back(Effect::ResumeReload);
     }
 
     fn record_refusal(&mut self, verdict: &Verdict, out: &mut Outbox) {

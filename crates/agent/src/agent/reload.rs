@@ -73,9 +73,7 @@ impl Agent {
     }
 
     pub(super) fn resume_preview(&mut self, out: &mut Outbox) {
-        if let Some((client, flags)) = self.parts.reloads.take_waiting() {
-            self.begin_preview(client, flags, out);
-        }
+        with_cx!(self, out, |cx| self.parts.reloads.resume(&self.reloader, view!(self), cx));
     }
 
     pub(super) fn on_preflight(&mut self, result: Result<Preflight, String>, out: &mut Outbox) {

@@ -35,7 +35,7 @@ use crate::cx::child::is_running_file_command;
 use crate::cx::effect::Effect;
 use crate::cx::part::{Input, Part};
 use crate::cx::request::{RequestId, Response};
-use crate::limits::PREVIEW_WAIT;
+use crate::limits::{FILE_COMMAND, PREVIEW_WAIT};
 use crate::view::View;
 use std::path::Path;
 use villein_config::lists::Verdict;
@@ -54,8 +54,17 @@ pub(crate) use self::preview::Answer;
 pub(crate) struct Reloads {
     current: Option<Box<Request>>,
     signals: Signals,
-    /// A command that has come right after a signal, and begins when the settings of that are in effect.
-    waiting: Option<(RequestId, Reload)>,
+    queued: Option<Queued>,
+}
+
+/// A command that has come during the preview of a signal. The sender of a signal cannot tell when that ends, so the command waits.
+#[derive(Debug)]
+struct Queued {
+    client: RequestId,
+    flags: Reload,
+    reporter: Reporter,
+    /// When it is refused, because a disk that hangs can keep a signal from its verdict for good.
+    until: Instant,
 }
 
 #[derive(Debug)]
@@ -90,10 +99,31 @@ impl Reloads {
         view: View<'_>,
         cx: &mut Cx<'_>,
     ) {
-        if self.signals.is_in_grace() && self.waiting.is_none() {
-            self.waiting = Some((client, flags));
-            return;
+        let is_next = self.current.is_none() && self.queued.is_none();
+        if is_next && self.signals.is_busy() && !is_running_file_command(&flags.caller, cx) {
+            let reporter = Reporter::new(&flags, cx.clock.now);
+            let until = cx.clock.now + PREVIEW_WAIT + FILE_COMMAND;
+            self.queued = Some(Queued { client, flags, reporter, until });
+        } else {
+            self.start(client, flags, reloader, view, cx);
         }
+    }
+
+    /// Starts the command that has waited for a signal.
+    pub(crate) fn resume(&mut self, reloader: &Reloader, view: View<'_>, cx: &mut Cx<'_>) {
+        if let Some(Queued { client, flags, .. }) = self.queued.take() {
+            self.start(client, flags, reloader, view, cx);
+        }
+    }
+
+    fn start(
+        &mut self,
+        client: RequestId,
+        flags: Reload,
+        reloader: &Reloader,
+        view: View<'_>,
+        cx: &mut Cx<'_>,
+    ) {
         if let Err(why) = self.admit(&flags, reloader, view, cx) {
             return cx.respond(client, Response::Done(Err(why.to_owned())));
         }
@@ -107,10 +137,6 @@ impl Reloads {
             findings: Findings::default(),
             stage: Stage::Reading { until: cx.clock.now + PREVIEW_WAIT },
         }));
-    }
-
-    pub(crate) fn take_waiting(&mut self) -> Option<(RequestId, Reload)> {
-        self.waiting.take()
     }
 
     /// Takes the valid files that SIGHUP has read. Returns whether they replace those of a signal that is still unanswered.
@@ -146,7 +172,7 @@ impl Reloads {
             )
         } else if !view.features.files.report().is_running() {
             Err("the agent is starting or stopping; try again when it runs")
-        } else if self.current.is_some() || self.signals.is_busy() {
+        } else if self.current.is_some() || self.queued.is_some() || self.signals.is_busy() {
             Err("another reload or dry run is in progress; try again when it has ended")
         } else if has_private_copies && !flags.is_staged {
             Err(NEEDS_STAGING)
@@ -234,7 +260,7 @@ impl Reloads {
     }
 
     pub(crate) fn on_disconnected(&mut self, conn: Conn) {
-        self.waiting.take_if(|(client, _)| client.conn == conn);
+        self.queued.take_if(|queued| queued.client.conn == conn);
         if let Some(request) = &mut self.current {
             request.client.take_if(|client| client.conn == conn);
         }
@@ -242,7 +268,7 @@ impl Reloads {
 
     /// A client has lost its access. If its own reload has replaced the token, it still learns the result.
     pub(crate) fn on_revoked(&mut self, conn: Conn, cx: &mut Cx<'_>) {
-        if let Some((client, _)) = self.waiting.take_if(|(client, _)| client.conn == conn) {
+        if let Some(Queued { client, .. }) = self.queued.take_if(|queued| queued.client.conn == conn) {
             cx.respond(client, Response::Done(Err(refusal::AUTHENTICATION_REQUIRED.to_owned())));
         }
         if let Some(request) = &mut self.current
@@ -264,6 +290,15 @@ impl Reloads {
 
     #[inline]
     fn advance(&mut self, view: View<'_>, cx: &mut Cx<'_>) {
+        // This comes first, so that it follows all effects of a verdict, which may revoke the client's access.
+        if let Some(Queued { client, reporter, until, .. }) = &mut self.queued {
+            if !self.signals.is_busy() || *until <= cx.clock.now {
+                cx.emit(Effect::ResumeReload);
+            } else if reporter.is_due(false, cx.clock.now) {
+                reporter.report(*client, "the reload that SIGHUP has begun".to_owned(), false, cx);
+            }
+        }
+
         if self.current.is_some() {
             self.current = self.current.take().and_then(|request| request.advance(view, cx));
         }
@@ -293,6 +328,11 @@ impl Part for Reloads {
 
     #[inline]
     fn deadline(&self) -> Option<Instant> {
+        if let Some(Queued { reporter, until, .. }) = &self.queued {
+            let resumes_at = if self.signals.is_busy() { *until } else { Instant::ORIGIN };
+            return earliest([Some(resumes_at), reporter.deadline(), self.signals.deadline()]);
+        }
+
         let Some(request) = &self.current else { return self.signals.deadline() };
         let of_stage = match &request.stage {
             Stage::Reading { until } => request.client.map(|_| *until),

@@ -123,11 +123,6 @@ impl Signals {
         self.current.is_some() || self.abandoned.is_some()
     }
 
-    /// Whether a signal's settings are about to take effect, at least the others.
-    pub(super) fn is_in_grace(&self) -> bool {
-        self.current.as_ref().is_some_and(|signal| signal.others_due.is_some())
-    }
-
     /// Whether the next answer to `Preflight` is for a signal.
     pub(super) fn awaits_preflight(&self) -> bool {
         self.unwanted_answers > 0

@@ -166,7 +166,6 @@ fn check_that_hangs_delays_no_token_and_the_latest_signal_wins() {
         || site.lb.agent.output(),
     );
     site.expect_file(SERVERS);
-    assert!(villein(&site.lb, "reload").stderr.contains("in progress"));
 
     write(&site.lb, "lb.j2", &format!("{TEMPLATE}quick"));
     site.lb.agent.signal("HUP");

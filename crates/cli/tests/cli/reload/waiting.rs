@@ -51,6 +51,25 @@ fn client_outlasts_its_reply_timeout_while_the_agent_reports_progress() {
 }
 
 #[test]
+fn command_waits_for_the_preview_of_a_signal() {
+    let host = host_with(195, "check", HANGS);
+    host.agent.signal("HUP");
+    wait_until("the check runs", || !host.dir.read("began").is_empty(), || host.agent.output());
+
+    // The signal's other settings take effect after a second, which must not end the wait.
+    let mut client = Client::connect(&host.agent.rpc, None).expect("the agent listens");
+    let mut waits = 0;
+    let report = call(&mut client, Reload::default(), |progress| {
+        waits += u32::from(progress.awaits.to_string().contains("SIGHUP"));
+        if waits == 3 {
+            write(&host, "go", "");
+        }
+    });
+    let report = report.expect("the agent answers");
+    assert!(waits >= 3 && report.is_applied && report.failures.is_empty(), "{report:?}");
+}
+
+#[test]
 fn lost_agent_leaves_a_message_about_the_change() {
     for (net, key, expected) in [
         (188, "check", "It is unknown whether the change was applied"),
