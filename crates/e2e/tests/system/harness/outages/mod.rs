@@ -181,7 +181,7 @@ impl Lab {
     }
 }
 
-/// Whether `status` shows nothing but the past. It dismisses the services that existed only as misspellings.
+/// Whether `status` shows nothing but the past. It follows the remedies of what a repair leaves behind.
 fn is_repaired(site: &Site) -> bool {
     let Health::Known(problems) = site.health() else { return false };
     for problem in &problems {

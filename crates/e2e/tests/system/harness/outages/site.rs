@@ -364,8 +364,17 @@ impl<'a> Site<'a> {
         }
     }
 
-    /// Follows the remedy for a service that existed only as a misspelling.
+    /// Follows the remedies for a repair that SIGHUP has held back, and for a service that existed only as a misspelling.
     pub(super) fn dismiss(&self, problem: &Problem) {
+        // The preview may have met a load balancer that was restarting. Only giving up a mistyped address needs `-force`.
+        if problem.code == "change-pending" {
+            for host in GUESTS {
+                if self.villein(host, "reload -format=json").stdout.contains("address-lost") {
+                    self.villein(host, "reload -force");
+                }
+            }
+        }
+
         let command = problem.remedy.split('\'').find_map(|part| part.strip_prefix("villein "));
         if let Some(command) =
             command.filter(|command| problem.code == "service-vanished" && !command.ends_with(" web"))

@@ -55,7 +55,8 @@ impl<'a> Operator<'a> {
         self.watch.count(|record| record.commands += 1);
         eprintln!("  {host}# villein {args}");
         if printed.status != Some(status) {
-            self.watch.raise(Breach::CommandFailed, &format!("{args} on {host}"), &format!("{printed:?}"));
+            let details = format!("{printed:?}\n{}", self.site.describe());
+            self.watch.raise(Breach::CommandFailed, &format!("{args} on {host}"), &details);
         }
     }
 
