@@ -272,10 +272,10 @@ impl Trial {
             self.world.act(Deed::Resume(host));
             self.world.act(Deed::FillDisk(host, false));
             let is_alone = self.world.node(host).is_none_or(|node| !node.others_live());
-            let is_lost = 2 * self.known(host) < self.options.size();
+            let is_lost = 2 * self.known(host) <= self.options.size();
             self.world.act(Deed::Start(host));
-            // A node that knows no live member, or less than half of the hosts, is told by its operator where to join.
-            // All others must find together by themselves.
+            // A node that knows no live member, or at most half of the hosts, is told by its operator where to join.
+            // Any two others know a host in common, so they must find together by themselves.
             if is_alone || is_lost {
                 let friends: Vec<HostId> = self
                     .crowd
