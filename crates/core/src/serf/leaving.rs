@@ -139,6 +139,8 @@ impl Serf {
         swim: &mut Swim,
         cx: &mut Cx<'_>,
     ) -> Result<(), CommandError> {
+        self.stop_awaiting_word(name, cx);
+
         // If a member that is there were forgotten, the two layers would disagree (gossip.md 20.3).
         if prune && self.members.status(name) == Status::Alive && !self.awaits(name) {
             return Err(CommandError::MemberAlive(name.clone()));

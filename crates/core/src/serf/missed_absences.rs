@@ -6,9 +6,11 @@
 
 use std::collections::BTreeSet;
 
+use super::entry::Phase;
 use super::{Due, Serf};
 use crate::cx::Cx;
 use crate::identity::Identity;
+use crate::member::Status;
 use crate::text::Text;
 use crate::time::Instant;
 
@@ -47,6 +49,18 @@ impl Serf {
             && self.members.get(node.name()).is_some_and(has_moved)
         {
             self.on_gone(node.name(), cx);
+        }
+    }
+
+    /// Shows at once that a member leaves or is gone, because an operator removes it. No word can change that.
+    pub(super) fn stop_awaiting_word(&mut self, name: &[u8], cx: &mut Cx<'_>) {
+        let is_weighed = cx.now < self.missed_absences.until
+            && (self.members.phase(name), self.members.plain(name)) == (Phase::Back, Status::Leaving);
+        if is_weighed {
+            self.changing(name, cx, |serf, cx| serf.members.set_phase(name, Phase::None, cx.now));
+        }
+        if self.missed_absences.kept.remove(name) {
+            self.on_gone(name, cx);
         }
     }
 

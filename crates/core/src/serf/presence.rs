@@ -168,6 +168,10 @@ impl Serf {
         });
         match verdict {
             Ok(Verdict::Applied) => {
+                // The leave that belongs to an absence comes from another node, and never prunes.
+                if intent.prune || matches!(source, Source::Own) {
+                    self.stop_awaiting_word(intent.node, cx);
+                }
                 if intent.prune {
                     self.prune(intent.node, cx);
                 }

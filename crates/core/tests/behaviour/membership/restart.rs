@@ -1,7 +1,7 @@
 //! Announced restarts and reboots are neither leaves nor failures.
 
 use crate::lab::{Disk, Lab, addr, config, user_events};
-use villein_core::command::{Command, Outage, Reply};
+use villein_core::command::{Command, CommandError, Outage, Reply};
 use villein_core::config::Config;
 use villein_core::limits::TOLD_AT_ONCE;
 use villein_core::member::{Absence, Event, Status, Tags};
@@ -314,6 +314,44 @@ fn starting_node_waits_briefly_for_the_reason_of_a_leave() {
     stays(&mut lab, &[again], ("node2", Status::Alive), SECOND * 3 / 2);
     assert_eq!(lab.status(1, "node2"), Status::Left);
     becomes(&mut lab, &[again], ("node2", Status::Left), SECOND);
+}
+
+#[test]
+fn removal_ends_the_wait_for_the_reason_of_a_leave() {
+    let removals = [(true, true, Status::None), (false, true, Status::None), (true, false, Status::Left)];
+    for (is_local, prune, expected) in removals {
+        // At first the member is still leaving, and later the membership layer has lost it.
+        for delay in [SECOND / 100, SECOND * 3 / 2] {
+            let mut lab = cluster(&[Current; 3]);
+            end(&mut lab, 0, Outage::Restart, false);
+            let again = lab.restart(0, current(0));
+            lab.run_for(SECOND / 10);
+            lab.start(2, Command::Leave);
+            lab.run_for(delay);
+            assert_eq!(lab.status(again, "node2"), Status::Alive);
+
+            let case = format!("local: {is_local}, prune: {prune}, after {delay:?}");
+            let removal = Command::ForceLeave { name: "node2".into(), prune };
+            let id = lab.start(if is_local { again } else { 1 }, removal);
+            assert!(!is_local || lab.status(again, "node2") != Status::Alive, "{case}");
+            lab.run_for(20 * SECOND);
+            assert_eq!(lab.reply(id), Some(&Reply::Done), "{case}");
+            assert_eq!([again, 1].map(|viewer| lab.status(viewer, "node2")), [expected; 2], "{case}");
+        }
+    }
+}
+
+#[test]
+fn starting_node_refuses_to_prune_a_live_member() {
+    let mut lab = cluster(&[Current; 3]);
+    end(&mut lab, 0, Outage::Restart, false);
+    let again = lab.restart(0, current(0));
+    lab.run_for(SECOND / 10);
+
+    let reply = lab.command(again, Command::ForceLeave { name: "node2".into(), prune: true });
+
+    assert_eq!(reply, Reply::Failed(CommandError::MemberAlive("node2".into())));
+    stays(&mut lab, &[again, 1], ("node2", Status::Alive), 5 * SECOND);
 }
 
 #[test]
