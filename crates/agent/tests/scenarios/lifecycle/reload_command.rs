@@ -1,6 +1,7 @@
-//! `villein reload` waits only for work that its change causes.
+//! `villein reload` waits only for work that its change or a signal causes, and not for ever.
 
-use crate::voters::{CLIENT, cluster};
+use crate::revocation::reload;
+use crate::voters::{CLIENT, ask_on, assert_has, cluster};
 use serde_json::json;
 use villein_agent::io::Input;
 use villein_core::time::Duration;
@@ -32,4 +33,18 @@ fn unchanged_generated_file_does_not_delay_a_reload() {
         let report = ReloadReport::from_reply(body).expect("it is a report");
         assert!(report.is_applied && report.failures.is_empty() && report.waiting.is_empty(), "{report:?}");
     }
+}
+
+#[test]
+fn wait_for_a_signal_ends_if_the_disk_hangs() {
+    let entries = json!([{"path": "/lb.cfg", "template": "/t"}]);
+    let cluster = &mut cluster(&[json!({"files": entries, "/t": "text"})]);
+    cluster.hosts[0].hung_until = cluster.clock().now + Duration::from_mins(10);
+    reload(cluster, &json!({"files": entries}));
+    let began = cluster.clock().now;
+
+    let answer = ask_on::<ReloadReport>(cluster, (0, CLIENT), &Request::Reload(Reload::default()));
+
+    assert_has(&answer.expect_err("the signal has no verdict"), "another reload or dry run is in progress");
+    assert_eq!(cluster.clock().now.since(began).as_secs(), 110);
 }
