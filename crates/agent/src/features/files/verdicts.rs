@@ -52,7 +52,7 @@ struct Verdict {
 /// What is known about a file from earlier updates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct History {
-    /// The mark of the contents that the agent has left in it.
+    /// The mark of the contents that the agent has put into it last. Until that is stored, the file's backup vouches for them.
     pub(super) written: Option<u64>,
     /// Whether those have an encrypted value.
     pub(super) has_secret: bool,
@@ -153,6 +153,10 @@ impl Verdicts {
             self.histories.insert(FileKey::of(path), history);
             self.is_behind = true;
         }
+    }
+
+    pub(super) fn set_written(&mut self, path: &Path, mark: u64) {
+        self.set_history(path, History { written: Some(mark), ..self.history(path) });
     }
 
     /// Writes the file, one version at a time: many changes share a few writes.

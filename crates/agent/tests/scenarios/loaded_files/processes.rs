@@ -158,6 +158,48 @@ fn edit_is_reported_and_saved_also_across_a_restart() {
 }
 
 #[test]
+fn edit_that_a_failed_update_restores_is_still_an_edit() {
+    let mut site = site();
+    let edited = site.file() + "mine";
+    site.write("/lb.cfg", &edited);
+    site.edit_template("REJECT");
+    site.pass(10);
+    assert_eq!(site.file(), edited);
+    let copy = site.cluster.hosts[site.at].files.remove("/.lb.cfg.villein-edited");
+    assert!(copy.is_some(), "the update has overwritten it");
+
+    site.edit_template("sound");
+    site.pass(10);
+
+    assert!(site.file().ends_with("sound"));
+    assert_eq!(site.cluster.hosts[site.at].file("/.lb.cfg.villein-edited"), edited);
+}
+
+#[test]
+fn interrupted_update_is_no_edit_even_if_the_next_agent_cannot_render() {
+    let has_sidecar = |site: &Site, kind: &str| {
+        site.cluster.hosts[site.at].files.contains_key(&format!("/.lb.cfg.villein-{kind}"))
+    };
+    let mut site = site();
+    site.proxy().load_time = seconds(5);
+    site.begin_drain(false);
+    site.pass(2);
+    assert!(has_sidecar(&site, "old"), "the update is under way");
+
+    site.proxy().load_time = seconds(0);
+    let template = site.cluster.hosts[site.at].files.remove("/lb.j2").expect("it has one");
+    site.restart_agent();
+    site.pass(10);
+    assert!(!has_sidecar(&site, "old"), "the update is complete");
+    assert_eq!(site.codes(), "bad file-failing");
+
+    site.cluster.hosts[site.at].files.insert("/lb.j2".to_owned(), template);
+    site.begin_drain(true);
+    site.pass(60);
+    assert_eq!((site.codes().as_str(), has_sidecar(&site, "edited")), ("", false));
+}
+
+#[test]
 fn own_changes_are_no_edits() {
     let mut site = site();
     site.edit_template("REJECT");

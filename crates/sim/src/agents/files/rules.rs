@@ -28,6 +28,8 @@ pub(super) enum Rule {
     GenerationIsWhole,
     /// A good template is never condemned.
     GoodTemplateRuns,
+    /// What an agent has written is never taken for an operator's edit.
+    OwnFileIsNoEdit,
     /// Every command ends.
     CommandEnds,
     /// No assertion of the agent fails.

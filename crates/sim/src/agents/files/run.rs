@@ -38,6 +38,9 @@ pub(super) fn run(case: Case, schedule: &[Strike], is_traced: bool) -> Record {
     if let Err((rule, how)) = world.run_phases(case.operation) {
         world.env.rules.fail(rule, how);
     }
+    if world.hosts[0].files.keys().any(|path| path.ends_with(".villein-edited")) {
+        world.env.rules.fail(Rule::OwnFileIsNoEdit, "a file that nobody has edited was saved as an edit");
+    }
     Record { violations: world.env.rules.violations, possible: world.env.steps.possible }
 }
 

@@ -212,6 +212,7 @@ impl Group {
                     (Wait::Command, Awaited::Command(Command::start_for_file(&line, cx), Watch::Off))
                 }
                 Step::Reload(line) => {
+                    self.store_written(&update, manifest, cx);
                     let watch =
                         if update.is_watching() { Watch::Due(now + OBSERVE_PAUSE) } else { Watch::Off };
                     (Wait::Command, Awaited::Command(Command::start_for_file(line, cx), watch))
@@ -231,6 +232,16 @@ impl Group {
             self.activity = Activity::Updating(Running { update, awaited, record }.into());
             return;
         }
+    }
+
+    /// Stores what the update has written while its backups still exist, so that the next agent takes none of it for an edit.
+    fn store_written(&mut self, update: &Update, manifest: &mut Manifest, cx: &mut Cx<'_>) {
+        for (path, contents) in update.written() {
+            if let Some(file) = self.file_mut(path) {
+                manifest.verdicts.set_written(path, file.mark(contents));
+            }
+        }
+        manifest.verdicts.save(cx);
     }
 }
 

@@ -89,7 +89,7 @@ impl Group {
         // After a switch of generations, the file no longer knows what the running update has rendered.
         let is_own =
             holds_render || record.is_superseded && (end.change == Ok(Change::Written) || end.has_kept_new);
-        if let Some(contents) = end.contents.as_deref().filter(|_| is_own) {
+        if let Some(contents) = end.contents.as_deref().filter(|_| is_own || end.is_written) {
             history.written = Some(file.mark(contents));
             file.disk.edited_since = None;
         }

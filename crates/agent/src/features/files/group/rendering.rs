@@ -42,7 +42,7 @@ impl Group {
         &mut self,
         update: &Update,
         record: &mut Record,
-        manifest: &Manifest,
+        manifest: &mut Manifest,
         cx: &mut Cx<'_>,
     ) -> Rendering {
         let subject = Subject::of(update);
@@ -61,7 +61,12 @@ impl Group {
         if file.mirror.is_some() {
             return Rendering::Done(describe(file, Ok(Wanted::Present), record, manifest));
         }
-        let written = manifest.verdicts.history(subject.path).written.filter(|_| !subject.is_own);
+        // This update will replace or remove the backup that vouches for these contents.
+        if let Some(present) = subject.present.filter(|_| subject.is_own) {
+            manifest.verdicts.set_written(subject.path, file.mark(present));
+            manifest.verdicts.save(cx);
+        }
+        let written = manifest.verdicts.history(subject.path).written;
         file.on_read(subject.loaded, subject.present, written, cx);
         if file.is_from_template() {
             self.follow_prepared(update);

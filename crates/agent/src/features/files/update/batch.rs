@@ -12,7 +12,7 @@ use super::program::Program;
 use super::sidecars::{Backup, Sidecar};
 use super::steps::{Change, Event, Existing, FileOutcome, Outcome, Standing, Step, Target, Task, Trust};
 use std::collections::VecDeque;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use villein_core::time::Instant;
 use villein_model::io::{Contents, FileOp};
 use villein_model::render::revision::Revision;
@@ -118,6 +118,11 @@ impl Batch {
 
     pub(super) fn has_backups(&self) -> bool {
         self.files.iter().any(|file| matches!(file.backing, Backing::Due(_)))
+    }
+
+    pub(super) fn written(&self) -> impl Iterator<Item = (&Path, &[u8])> {
+        let files = self.files.iter().filter(|file| file.outcome.is_written);
+        files.filter_map(|file| Some((&*file.target.plan.path, file.contents.as_deref()?)))
     }
 
     /// Whether a file differs from what the program has loaded.
@@ -377,6 +382,7 @@ impl File {
             standing: Standing::Unknown,
             has_backup: false,
             contents: None,
+            is_written: false,
             is_created: false,
             revision: None,
             saved: None,
@@ -479,6 +485,7 @@ impl File {
         let displaced = self.swap();
         self.outcome.is_created = displaced.contents.is_none();
         if self.role == Role::Changed {
+            self.outcome.is_written = true;
             self.outcome.change = self.outcome.change.clone().map(|_| Change::Written);
         }
         if has_reload && self.trust == Trust::Restored {
@@ -493,6 +500,8 @@ impl File {
         let why = match event {
             Event::File(Ok(None)) => {
                 self.displaced = Some(self.swap());
+                // An edit that is restored is still one.
+                self.outcome.is_written = self.existing != Existing::Edited;
                 return;
             }
             Event::File(Ok(Some(_))) => "another process has changed the file since".to_owned(),

@@ -121,6 +121,15 @@ impl Update {
         preparation.prepared()
     }
 
+    /// While it runs `reload`: the files that it has given their contents, each with those.
+    pub(super) fn written(&self) -> impl Iterator<Item = (&Path, &[u8])> {
+        let (State::Repairing(batch, _) | State::Loading(batch, _) | State::Reverting(batch, ..)) = &*self.0
+        else {
+            unreachable!("the update runs its command")
+        };
+        batch.written()
+    }
+
     /// Whether it wants [observations](Update::observe) during the present step, because workers change while `reload` runs.
     pub(super) fn is_watching(&self) -> bool {
         match &*self.0 {

@@ -128,8 +128,13 @@ impl Preparation {
                 Some(if has_backups { Stage::ReadingBackup } else { Stage::Rendering { is_own: false } })
             }
             (Stage::ReadingBackup, Event::File(Ok(backup))) => {
-                let backup = backup.map(|backup| Backup::decode(&backup, self.file.contents.as_deref()));
-                let is_own = matches!(backup, Some(Backup::Replaced(_)));
+                let present = self.file.contents.as_deref();
+                let is_restored = backup
+                    .as_deref()
+                    .zip(present)
+                    .is_some_and(|(backup, present)| Backup::holds(backup, present));
+                let backup = backup.map(|backup| Backup::decode(&backup, present));
+                let is_own = is_restored || matches!(backup, Some(Backup::Replaced(_)));
                 self.file.on_backup_found(backup);
                 Some(Stage::Rendering { is_own })
             }

@@ -4,6 +4,7 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use villein_model::render::revision::without_revisions;
 use villein_model::render::template::shell_word;
 
 /// A kind of such a file.
@@ -71,6 +72,12 @@ impl Backup {
             None if rest == b" none\n" => Backup::Replaced(None),
             None => Backup::Obsolete,
         }
+    }
+
+    /// Whether these are its old contents. They get a new revision when they are restored.
+    pub(super) fn holds(backup: &[u8], contents: &[u8]) -> bool {
+        let head = backup.iter().position(|byte| *byte == b'\n');
+        head.is_some_and(|end| without_revisions(&backup[end + 1..]) == without_revisions(contents))
     }
 }
 

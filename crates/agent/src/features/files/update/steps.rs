@@ -91,7 +91,7 @@ pub enum Step<'a> {
         present: Option<&'a [u8]>,
         /// What its program has loaded last.
         loaded: Option<&'a [u8]>,
-        /// Whether an interrupted update has written the present contents.
+        /// Whether an interrupted update has written or restored the present contents.
         is_own: bool,
     },
     /// Run this `check` in a shell. [`Event::Ran`] follows.
@@ -214,6 +214,8 @@ pub struct FileOutcome {
     pub(crate) has_backup: bool,
     /// What it holds now.
     pub(crate) contents: Option<Vec<u8>>,
+    /// Whether this update has written or restored those contents, and they are no edit.
+    pub(crate) is_written: bool,
     /// Whether that is a file which did not exist before.
     pub(crate) is_created: bool,
     /// The revision in those contents, if the entry has `loaded`.
