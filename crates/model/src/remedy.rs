@@ -200,7 +200,7 @@ remedies! {
     labels(change, container) = "{change}; 'docker inspect {container}' shows its labels";
 
     // Generated files and handlers
-    failing_file() = "on that host, test the template with 'villein validate /etc/villein', and read the output of its commands in 'journalctl -u villein'; the agent retries automatically, and 'villein reload' applies a corrected template";
+    failing_file() = "on that host, correct what the error names, and run 'villein reload', which tests the template first; 'journalctl -u villein' has the output of the commands; the agent retries automatically, but with the template that it has";
     rejected_file(log) = "on that host, read why in {log}; correct the template or the cause, and run 'villein reload'; the agent retries by itself only every 15 minutes";
     frozen_program() = "on that host, look for a stopped or hung process with 'ps ax', and restart the program; the agent keeps asking it";
     stopped_program() = "on that host, start the program, or use a reload command that succeeds while it is stopped, such as 'systemctl try-reload-or-restart'; the agent retries automatically";

@@ -250,7 +250,7 @@ impl Verification {
             fail(text, findings, cx);
         }
         if self.previous.is_empty() {
-            let text = "nothing was taken back, because no entry or template of a generated file has changed";
+            let text = "nothing was taken back, because the generated files had these entries and templates before this command";
             fail(text.to_owned(), findings, cx);
         }
         self.take_back(cx)
