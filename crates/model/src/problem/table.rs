@@ -307,7 +307,7 @@ problems! {
             stopped_program
         ];
         /// A program [may not run](generated-files.md#confirming-a-reload) its generated file: it has another revision, is frozen, or
-        /// runs twice. It is a warning if HAProxy or nginx has been gone for 15 s, or if `loaded` is refused although the program runs.
+        /// has a leftover process. It is a warning if HAProxy or nginx has been gone for 15 s, or if `loaded` is refused although the program runs.
         FileNotLoaded = "file-not-loaded": Critical | Warning, FILE, File, [
             unloaded_file, edited_file, frozen_program, second_program, vanished_program, unconfirmed_file
         ], has_own_alert: true;

@@ -133,7 +133,7 @@ fn of_mismatch(program: ProgramReport<'_>, now: Instant) -> Option<Problem> {
         Evidence::Unknown(Doubt::Refused(_)) if now.since(*since) < PROGRAM_GONE => return None,
         Evidence::Unknown(Doubt::Refused(_)) => (remedy::unconfirmed_file(), Severity::Warning),
         Evidence::Unknown(Doubt::Silent | Doubt::Loading) => (remedy::frozen_program(), Severity::Critical),
-        Evidence::Unknown(Doubt::Twice) => (remedy::second_program(), Severity::Critical),
+        Evidence::Unknown(Doubt::Leftover) => (remedy::second_program(), Severity::Critical),
         _ if program.edited_since.is_some() => (remedy::edited_file(), Severity::Critical),
         _ => (remedy::unloaded_file(program.rule.program_log()), Severity::Critical),
     };

@@ -25,6 +25,8 @@ pub(crate) struct Proxy {
     /// The times that it has read its file, and that it has loaded it.
     pub(crate) reads: u64,
     pub(crate) loads: u32,
+    /// The times that its master has been replaced.
+    pub(crate) restarts: u32,
     /// Whether it accepts the signal and does nothing.
     pub(crate) is_deaf: bool,
     /// Whether `reload-lb` fails while it is stopped, as `nginx -s reload` does.
@@ -104,12 +106,15 @@ impl Proxy {
 
     fn observe(&self) -> Observation {
         let reader = Reader {
-            id: ProcessId { pid: 1, start: 0 },
+            id: ProcessId { pid: 1, start: self.restarts.into() },
             family: Family::HaProxy,
             is_busy: self.loading.is_some(),
             bytes_read: Some(self.reads * 1000),
             shares_network: true,
-            workers: vec![Worker { id: ProcessId { pid: 2 + self.loads, start: 0 }, accepts: true }],
+            workers: vec![Worker {
+                id: ProcessId { pid: 2 + self.loads, start: self.restarts.into() },
+                accepts: true,
+            }],
         };
         Observation {
             readers: self.running.iter().filter(|_| self.is_visible).map(|_| reader.clone()).collect(),

@@ -4,6 +4,7 @@ use super::Site;
 use crate::lab::proxy::Proxy;
 use crate::voters::{assert_has, seconds};
 use serde_json::json;
+use villein_core::time::Instant;
 use villein_model::io::processes::Gap;
 
 fn site() -> Site {
@@ -133,6 +134,36 @@ fn first_update_after_a_restart_shows_what_it_waits_for() {
     site.restart_agent();
     site.pass(20);
     assert_has(&site.blockers(), "/lb.cfg is being updated");
+}
+
+#[test]
+fn process_that_replaces_the_program_and_ignores_reloads_confirms_no_drain() {
+    let mut site = site();
+    (site.proxy().restarts, site.proxy().busy_until) = (1, Instant::NEVER);
+
+    site.begin_drain(false);
+    site.pass(30);
+    assert_has(&site.blockers(), "has a leftover process");
+
+    (site.proxy().restarts, site.proxy().busy_until) = (2, Instant::ORIGIN);
+    site.start_proxy();
+    site.pass(30);
+    assert_eq!((site.blockers(), site.codes()), (String::new(), String::new()));
+}
+
+#[test]
+fn command_that_uses_the_runtime_api_is_trusted_also_after_a_restart_of_the_program() {
+    let mut site = site();
+    site.proxy().busy_until = Instant::NEVER;
+    for restarts in [0, 1] {
+        site.proxy().restarts = restarts;
+        for is_off in [false, true] {
+            site.begin_drain(is_off);
+            site.pass(30);
+            assert!(is_off || site.blockers().is_empty(), "after {restarts} restarts");
+            assert_eq!(site.codes(), "");
+        }
+    }
 }
 
 #[test]

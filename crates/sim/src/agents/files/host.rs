@@ -68,6 +68,8 @@ pub(super) struct Steps {
     contacted_at: Option<u32>,
     /// Each fault that would have changed something at each step, after the faults of the schedule.
     pub(super) possible: Vec<Strike>,
+    /// Whether the second instance has appeared during a reload, and no generated file was written since.
+    is_second_new: bool,
 }
 
 /// Decides which faults are tried at a step. Any other has the same effect at a neighbouring one.
@@ -246,6 +248,8 @@ impl FilesWorld {
             Fault::Kill => true,
             // These show only when a load ends, so an earlier step since the last one has covered them.
             Fault::Slow | Fault::Slower | Fault::Reject if steps.contacted_at == Some(program.loads) => false,
+            // A new master that outlasts the old one is what `haproxy -sf` leaves, so only `loaded` could tell its files.
+            Fault::Stop | Fault::Restart if steps.is_second_new && !self.env.setup.has_loaded() => false,
             Fault::Change => kind != StepKind::PrivateWrite,
             _ => kind == StepKind::Contact && program.is_affected_by(fault),
         }
@@ -261,6 +265,8 @@ impl FilesWorld {
             }
             Fault::Change => self.change_services(),
             _ => {
+                let is_reloading = self.hosts[0].files.keys().any(|path| path.ends_with(".villein-old"));
+                self.env.steps.is_second_new |= fault == Fault::Twice && is_reloading;
                 self.env.program.suffer(fault, self.now);
                 self.plan_program();
             }
@@ -304,6 +310,7 @@ impl FilesWorld {
         self.step(kind, format_args!("{verb} {}", path.display()));
         if is_generated {
             self.env.rules.last_look = None;
+            self.env.steps.is_second_new = false;
         }
     }
 

@@ -129,6 +129,10 @@ impl Setup {
         self.family == Family::Nginx && self.ports[0].is_some()
     }
 
+    pub(super) fn has_loaded(&self) -> bool {
+        self.ports.iter().any(Option::is_some)
+    }
+
     /// The generation that runs before the operation.
     pub(super) fn previous(&self) -> Generation {
         let entries = ["main", "second"].into_iter().zip(self.ports);

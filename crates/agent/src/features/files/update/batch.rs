@@ -259,7 +259,7 @@ impl Batch {
             // The processes show that the files are in use or on their way, so restoring them would only add a load.
             Evidence::Loaded
             | Evidence::Stopped
-            | Evidence::Unknown(Doubt::Loading | Doubt::Twice | Doubt::Unclear | Doubt::Unobserved) => {
+            | Evidence::Unknown(Doubt::Loading | Doubt::Leftover | Doubt::Unclear | Doubt::Unobserved) => {
                 return None;
             }
             Evidence::Unknown(_) if conclusion.has_new_workers => return None,

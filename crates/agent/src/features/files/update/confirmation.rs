@@ -305,11 +305,7 @@ impl Evaluation {
                 program.abstention = None;
                 Verdict::Final(Evidence::Loaded)
             }
-            // The command may use the runtime API, which changes the servers without a new worker.
-            Some(Progress::Untouched) => {
-                program.abstention = Some(Abstention::NoReaction);
-                Verdict::Final(Evidence::Loaded)
-            }
+            Some(Progress::Untouched) => Verdict::Final(program.without_reaction(handover)),
             // Waiting would not help, so the command counts, as for any program that the agent cannot see.
             Some(Progress::Denied) => {
                 program.abstention = Some(Abstention::Gap(Gap::NoPermission));
@@ -317,7 +313,7 @@ impl Evaluation {
             }
             Some(Progress::Rejected) => Verdict::Final(Evidence::Rejected),
             Some(Progress::Gone) => Verdict::Final(gone(handover.was_running())),
-            Some(Progress::Partly) => Verdict::Final(Evidence::Unknown(Doubt::Twice)),
+            Some(Progress::Partly) => Verdict::Final(Evidence::Unknown(Doubt::Leftover)),
             Some(Progress::Unclear) => Verdict::Repeat(Doubt::Unclear),
             Some(Progress::Loading | Progress::Unobserved) | None => self.keep_waiting(now, OBSERVE_PAUSE),
         }
@@ -332,7 +328,7 @@ impl Evaluation {
             return Verdict::Poll(Poll::Ask);
         }
         match self.handover().map(|handover| (handover.latest(), handover.settled())) {
-            Some((_, Some(Progress::Partly))) => Verdict::Final(Evidence::Unknown(Doubt::Twice)),
+            Some((_, Some(Progress::Partly))) => Verdict::Final(Evidence::Unknown(Doubt::Leftover)),
             // The program may have loaded the files after the observation that precedes these answers.
             Some((Progress::Loading | Progress::Partly | Progress::Untouched | Progress::Rejected, None)) => {
                 self.keep_waiting(now, OBSERVE_PAUSE)
@@ -361,7 +357,7 @@ impl Evaluation {
                 }
                 None => return self.keep_waiting(now, pause),
                 Some(Progress::Rejected) => return Verdict::Final(Evidence::Rejected),
-                Some(Progress::Partly) => return Verdict::Final(Evidence::Unknown(Doubt::Twice)),
+                Some(Progress::Partly) => return Verdict::Final(Evidence::Unknown(Doubt::Leftover)),
                 Some(Progress::Gone) if is_refused => return Verdict::Final(gone(handover.was_running())),
                 Some(Progress::Loaded) if is_refused && took >= LOADED_NEW_LISTENER => {
                     return Verdict::Final(Evidence::Unknown(doubt));
@@ -373,7 +369,7 @@ impl Evaluation {
         }
 
         if is_outdated && is_past_overlap {
-            Verdict::Final(Evidence::Unknown(Doubt::Twice))
+            Verdict::Final(Evidence::Unknown(Doubt::Leftover))
         } else if took >= program.patience() {
             Verdict::Final(Evidence::Unknown(doubt))
         } else {
@@ -412,7 +408,7 @@ impl Evaluation {
             program.answering.clear();
         }
         program.confirmed_at = self.tally.first_right.map(|_| now);
-        program.leftovers = self.handover().map_or_default(|handover| handover.leftovers.clone());
+        program.on_handover(self.handover());
         let has_new_workers = self.handover().is_some_and(|handover| handover.latest() == Progress::Loaded);
         Conclusion { failure: None, evidence, has_new_workers }
     }

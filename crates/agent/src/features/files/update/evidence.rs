@@ -34,8 +34,8 @@ pub(crate) enum Doubt {
     Silent,
     /// The master has not finished loading.
     Loading,
-    /// One process has loaded the files, and another still takes connections.
-    Twice,
+    /// A process that the reload does not reach still takes connections.
+    Leftover,
     /// Its workers have changed, but not as in a reload.
     Unclear,
     /// The driver has not looked at the processes in time.
@@ -107,7 +107,7 @@ impl fmt::Display for Doubt {
                 write!(f, "is frozen: 'loaded' got no answer within {}", gotext::duration(LOADED_ANSWER))
             }
             Doubt::Loading => f.write_str("has not finished loading, or is frozen"),
-            Doubt::Twice => f.write_str("runs twice: two processes listen, and one has an older file"),
+            Doubt::Leftover => f.write_str("has a leftover process, which listens with an older file"),
             Doubt::Unclear => f.write_str("has replaced its workers, but not as in a reload"),
             Doubt::Unobserved => f.write_str("cannot be observed, because /proc does not answer"),
         }

@@ -63,7 +63,7 @@ impl Examination {
         let presence = program.presence(observation);
         let mut workers = observation.readers.iter().flat_map(|reader| &reader.workers);
         if workers.any(|worker| worker.accepts && program.leftovers.contains(&worker.id)) {
-            return Some(Evidence::Unknown(Doubt::Twice));
+            return Some(Evidence::Unknown(Doubt::Leftover));
         }
 
         if !self.questions.is_empty() {
@@ -123,10 +123,10 @@ impl Examination {
         }
 
         // The answers of two processes alternate, and the diagnosis must not.
-        let is_twice = program.mismatch() == Some(&Evidence::Unknown(Doubt::Twice))
+        let is_leftover = program.mismatch() == Some(&Evidence::Unknown(Doubt::Leftover))
             && matches!(doubt, Doubt::Outdated(_))
             && program.leftovers.is_empty()
             && presence == Presence::Hidden;
-        Some(Evidence::Unknown(if is_twice { Doubt::Twice } else { doubt }))
+        Some(Evidence::Unknown(if is_leftover { Doubt::Leftover } else { doubt }))
     }
 }

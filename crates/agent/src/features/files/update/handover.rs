@@ -21,6 +21,8 @@ pub(super) struct Handover {
     overlapped: BTreeSet<ProcessId>,
     /// The earlier workers that still accept.
     pub(super) leftovers: Vec<ProcessId>,
+    /// The masters of the last observation, each with what it shows.
+    masters: Vec<(ProcessId, Progress)>,
     state: Progress,
     since: Instant,
     observed_at: Instant,
@@ -54,6 +56,7 @@ impl Handover {
             least_read: (bytes as u64).clamp(1, CONFIGURATION_BYTES),
             overlapped: BTreeSet::new(),
             leftovers: Vec::new(),
+            masters: Vec::new(),
             state: Progress::Unobserved,
             since: now,
             observed_at: now,
@@ -99,6 +102,16 @@ impl Handover {
         (self.observed_at.since(self.since) >= needed).then_some(self.state)
     }
 
+    /// The masters that have reacted to the command, and the others.
+    pub(super) fn reactions(&self) -> (Vec<ProcessId>, Vec<ProcessId>) {
+        let those = |is_untouched| {
+            let masters =
+                self.masters.iter().filter(|(_, state)| (*state == Progress::Untouched) == is_untouched);
+            masters.map(|(id, _)| *id).collect()
+        };
+        (those(false), those(true))
+    }
+
     fn classify(&mut self, observation: &Observation) -> Progress {
         match observation.gap {
             Some(Gap::Unanswered) => return Progress::Unobserved,
@@ -107,8 +120,12 @@ impl Handover {
         }
 
         self.leftovers.clear();
-        let states: BTreeSet<Progress> =
-            observation.readers.iter().filter_map(|reader| self.of_reader(reader)).collect();
+        self.masters = observation
+            .readers
+            .iter()
+            .filter_map(|reader| Some((reader.id, self.of_reader(reader)?)))
+            .collect();
+        let states: BTreeSet<Progress> = self.masters.iter().map(|(_, state)| *state).collect();
         // A master that has appeared beside a reloaded one may have read the files before they were written.
         let accepting =
             observation.readers.iter().filter(|reader| reader.workers.iter().any(|worker| worker.accepts));

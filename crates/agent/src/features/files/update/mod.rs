@@ -251,7 +251,7 @@ fn on_examined(mut batch: Batch, evidence: Evidence, now: Instant, program: &mut
     let runs_other_file = matches!(evidence, Evidence::Unknown(Doubt::Outdated(_) | Doubt::Unexpected(_)));
     let may_repair = runs_other_file && batch.may_repair() && !program.is_repaired;
     let is_reload_useful = match &evidence {
-        Evidence::Unknown(Doubt::Twice) => false,
+        Evidence::Unknown(Doubt::Leftover) => false,
         Evidence::Unknown(_) => may_repair || batch.task.purpose != Purpose::Look,
         _ => true,
     };

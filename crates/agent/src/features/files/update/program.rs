@@ -1,6 +1,7 @@
 //! What updates remember about the program that reads a group of files.
 
 use super::evidence::{Abstention, Doubt, Evidence};
+use super::handover::Handover;
 use crate::limits::{LOAD_WAIT, REVISIONS_KNOWN};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -32,6 +33,7 @@ pub struct Program {
     pub(super) answering: Vec<RevisionSource>,
     /// The workers that kept accepting while another process loaded the files.
     pub(super) leftovers: Vec<ProcessId>,
+    reach: Reach,
     /// When it last confirmed a revision.
     pub(super) confirmed_at: Option<Instant>,
     revisions: Revisions,
@@ -53,6 +55,17 @@ pub(crate) enum ProcessView {
     All,
     /// Those of its container, or of its user.
     Own,
+}
+
+/// What the reload command is known to do to the program's processes.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Reach {
+    #[default]
+    Unknown,
+    /// It has always had an effect, and last on these masters.
+    Masters(Vec<ProcessId>),
+    /// It may have none, because it uses the runtime API, which changes the servers without a new worker.
+    RuntimeApi,
 }
 
 /// Whether a program has a process.
@@ -96,7 +109,7 @@ impl Program {
 
     pub(super) fn record(&mut self, evidence: Evidence, now: Instant) {
         self.is_repaired &= evidence.is_mismatch();
-        if evidence != Evidence::Unknown(Doubt::Twice) {
+        if evidence != Evidence::Unknown(Doubt::Leftover) {
             self.leftovers.clear();
         }
 
@@ -131,6 +144,31 @@ impl Program {
         }
         self.abstention = Some(observation.gap.map_or(Abstention::NoReader, Abstention::Gap));
         Presence::Hidden
+    }
+
+    /// Takes what the processes have shown at the end of a reload.
+    pub(super) fn on_handover(&mut self, handover: Option<&Handover>) {
+        self.leftovers = handover.map_or_default(|handover| handover.leftovers.clone());
+        let (reached, _) = handover.map_or_default(Handover::reactions);
+        if !reached.is_empty() && self.reach != Reach::RuntimeApi {
+            self.reach = Reach::Masters(reached);
+        }
+    }
+
+    /// Judges a reload to which no process has reacted. A service manager reports success for a stopped unit, although a process
+    /// that it has not started may run in its place.
+    pub(super) fn without_reaction(&mut self, handover: &Handover) -> Evidence {
+        let (_, untouched) = handover.reactions();
+        let is_replaced = matches!(&self.reach, Reach::Masters(reached) if !untouched.iter().any(|id| reached.contains(id)));
+        if handover.leftovers.iter().any(|worker| is_replaced || self.leftovers.contains(worker)) {
+            // If the command has used the runtime API for the first time, a restart of the program ends this doubt for good.
+            self.reach = Reach::Unknown;
+            return Evidence::Unknown(Doubt::Leftover);
+        }
+
+        self.reach = Reach::RuntimeApi;
+        self.abstention = Some(Abstention::NoReaction);
+        Evidence::Loaded
     }
 
     /// The revision in a file's contents. A member's tag may resemble one, so those that this agent has issued come first.
