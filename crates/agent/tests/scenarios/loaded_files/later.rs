@@ -1,7 +1,7 @@
 //! What the agent finds out about a file between its changes.
 
 use super::{Site, url};
-use crate::voters::assert_has;
+use crate::voters::{assert_has, seconds};
 use serde_json::json;
 
 const STRANGE: &str = "answer villein-0123456789abcdef\nserver n1\n";
@@ -40,6 +40,24 @@ fn reload_that_does_not_help_is_not_repeated_and_blocks_drains() {
 
     site.start_proxy();
     assert_eq!((site.blockers(), site.codes()), (String::new(), String::new()));
+}
+
+#[test]
+fn stopped_program_that_starts_with_another_file_blocks_drains_from_its_first_answer() {
+    let mut site = Site::new(&url());
+    site.proxy().running = None;
+    site.pass(60);
+    assert_eq!(site.drain(), "");
+
+    site.proxy().running = Some(STRANGE.to_owned());
+    site.proxy().is_deaf = true;
+    site.proxy().steps.clear();
+    while site.proxy().count("ask") == 0 {
+        site.cluster.pass(seconds(1) / 10);
+    }
+    site.cluster.pass(seconds(1) / 10);
+
+    assert_has(&site.blockers(), "/lb.cfg is not loaded");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Finds out whether a program runs, and whether it runs its present files, without reloading it.
 //!
 //! Between reloads the processes show only that a program runs, or that a leftover one still does. Invariant: a doubt ends only
-//! with as many right answers as a reload needs, and a single wrong answer begins none.
+//! with as many right answers as a reload needs, and a single wrong answer begins none about a program that ran.
 
 use super::answers::Questions;
 use super::evidence::{Doubt, Evidence};
@@ -102,7 +102,7 @@ impl Examination {
         doubt: Doubt,
         (presence, wrong): (Presence, u32),
         now: Instant,
-        program: &Program,
+        program: &mut Program,
     ) -> Option<Evidence> {
         if matches!(doubt, Doubt::Refused(_)) && program.answering.is_empty() {
             let is_stopped = match presence {
@@ -113,6 +113,12 @@ impl Examination {
             if is_stopped {
                 return Some(Evidence::Stopped);
             }
+        }
+
+        // Drains are confirmed for a stopped program, so that must end with the first answer that it has started with another file.
+        let was_gone = program.evidence().is_some_and(|(_, evidence)| evidence.is_gone());
+        if self.is_thorough && was_gone && matches!(doubt, Doubt::Outdated(_)) {
+            program.record(Evidence::Unknown(doubt.clone()), now);
         }
 
         // Somebody else may be reloading it, and a single timeout may be a pause of the whole host.

@@ -131,7 +131,8 @@ impl Handover {
             observation.readers.iter().filter(|reader| reader.workers.iter().any(|worker| worker.accepts));
         let (known, new): (Vec<&Reader>, Vec<&Reader>) =
             accepting.partition(|reader| self.before.iter().any(|before| before.id == reader.id));
-        if states == BTreeSet::from([Progress::Loaded]) && !known.is_empty() && !new.is_empty() {
+        let have_all_read = states.iter().all(|state| matches!(state, Progress::Loaded | Progress::Rejected));
+        if have_all_read && !known.is_empty() && !new.is_empty() {
             self.leftovers.extend(new.iter().flat_map(|reader| &reader.workers).map(|worker| worker.id));
             return Progress::Partly;
         }
@@ -255,6 +256,16 @@ mod tests {
         ];
         for (family, observations, expected) in cases {
             assert_eq!(verdict(family, observations), expected, "{family:?} {observations:?}");
+        }
+    }
+
+    #[test]
+    fn master_that_appears_beside_a_reloaded_one_is_a_leftover() {
+        for after in ["1+:3 7:7", "1+:2 7:7"] {
+            let mut handover =
+                Handover::new(observation(Family::HaProxy, "1:2").readers, 4000, Instant::ORIGIN);
+            handover.observe(Instant::ORIGIN, &observation(Family::HaProxy, after));
+            assert!(handover.leftovers.iter().any(|worker| worker.pid == 7), "{after}");
         }
     }
 
