@@ -72,7 +72,6 @@ pub enum Decision {
 
 /// A number is the place of the file that the present step is about.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "an update keeps it in a box")]
 enum State {
     Preparing(Preparation),
     /// It writes the last file of the batch. The targets are those that are not prepared yet.
