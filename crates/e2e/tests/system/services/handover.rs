@@ -223,7 +223,7 @@ fn leftover_haproxy_confirms_no_drain() {
         let Some(site) = Site::new("leftover", proxy) else { return };
         site.shell("haproxy -D -f $PWD/lb.cfg");
         site.exits(1, &format!("{DRAIN} -timeout=5s"));
-        site.until_status_has("two");
+        site.until_status_has("leftover process");
     }
 }
 
