@@ -12,23 +12,31 @@ const UNWANTED: [&str; 6] = ["glommio", "tokio", "raft", "clap", "indicatif", "p
 
 /// Reports each third-party crate that is built twice, and each unwanted one that the library depends on.
 pub(crate) fn check(problems: &mut Vec<String>) {
-    let binary = shared_crates();
-    let all = crates(&["--workspace", "--edges=normal,build,dev"]);
-    let library = crates(&["--package=villein", "--all-features", "--edges=normal,build"]);
-    let found = || Ok([twice(&binary?, &all?), unwanted(&library?)].concat());
-    problems.extend(found().unwrap_or_else(|error: String| vec![format!("Cargo.toml: {error}")]));
+    problems.extend(find().unwrap_or_else(|error| BTreeSet::from([format!("Cargo.toml: {error}")])));
+}
+
+fn find() -> Result<BTreeSet<String>, String> {
+    let library = crates(&["--package=villein", "--all-features", "--edges=normal,build"])?;
+    let mut found = BTreeSet::from_iter(unwanted(&library));
+
+    // Build scripts and macros get their own copy of a crate, whose features can hide a difference in the binary's copy.
+    for edges in ["--edges=normal,build", "--edges=normal,no-proc-macro"] {
+        let all = crates(&["--workspace", &format!("{edges},dev")])?;
+        found.extend(twice(&shared_crates(edges)?, &all));
+    }
+    Ok(found)
 }
 
 /// The crates that the tests must reuse: all of `cargo build`, and those of the demo's `agent`. The demo's later crates are
 /// built again anyway, because it leaves out their optional parts.
-fn shared_crates() -> Result<BTreeSet<String>, String> {
+fn shared_crates(edges: &str) -> Result<BTreeSet<String>, String> {
     let name = |line: &String| line.split(": ").next().map(str::to_owned);
-    let of_agent = crates(&["--package=villein-agent", "--edges=normal,build"])?;
+    let of_agent = crates(&["--package=villein-agent", edges])?;
     let of_agent: BTreeSet<_> = of_agent.iter().map(name).collect();
 
-    let mut shared = crates(&["--package=villein-cli", "--no-default-features", "--edges=normal,build"])?;
+    let mut shared = crates(&["--package=villein-cli", "--no-default-features", edges])?;
     shared.retain(|line| of_agent.contains(&name(line)));
-    shared.extend(crates(&["--package=villein-cli", "--edges=normal,build"])?);
+    shared.extend(crates(&["--package=villein-cli", edges])?);
     Ok(shared)
 }
 
