@@ -227,6 +227,28 @@ fn leftover_haproxy_confirms_no_drain() {
     }
 }
 
+/// Without the PID file, the script succeeds and does nothing, like a service manager whose unit is stopped.
+#[test]
+fn process_that_has_replaced_the_program_confirms_no_drain() {
+    for proxy in ALL {
+        let Some(site) = Site::new("replaced", proxy) else { return };
+        let restart = || {
+            site.stop();
+            site.until("its port is closed", || site.get().stderr.contains("refused"));
+            site.shell(proxy.start);
+            site.until("it has started", || site.dir.path("pid").exists());
+        };
+
+        restart();
+        fs::remove_file(site.dir.path("pid")).expect("it was just seen");
+        site.exits(1, &format!("{DRAIN} -timeout=5s"));
+        site.until_status_has("leftover process");
+
+        restart();
+        site.exits(0, DRAIN);
+    }
+}
+
 /// The sites wait together, because the agent reports a missing program only after a while.
 #[test]
 fn stopped_program_gets_its_file_delays_no_drain_and_is_reported() {
