@@ -210,7 +210,7 @@ remedies! {
     invalid_on_disk() = "on that host, restore what the error names before the program restarts, or undo a manual edit with 'villein reload'; the agent checks again every minute";
     unconfirmed_file() = "start the program; if it is running and the entry has \"loaded\", compare that with the address in the template and with 'ss -ltnp', and read the program's log";
     unobserved_program() = "compare the program's configuration files in 'ps ax' with this one; if the agent cannot see its processes, add \"loaded\", as docs/guides/generated-files.md describes";
-    second_program() = "on that host, find the leftover process with 'ss -ltnp', and end it; the agent keeps looking";
+    second_program() = "on that host, find the leftover process with 'ss -ltnp', and end it; if it is the only one, start the program so that \"reload\" reaches it; if \"reload\" uses a runtime API, set \"loaded\"";
     vanished_program(log) = "on that host, read why in {log}, and start the program; to stop it on purpose, run 'villein drain' first, or remove the file's entry";
     unwritable_file(path) = "give the agent write access, or the next update will fail; see 'namei -l {path}', and ReadWritePaths in 'systemctl cat villein'";
     failing_file_with_keys(template) = "on that host, see the file or the error with 'sudo villein render {template}', and run its check and reload commands by hand; the agent retries automatically, and 'villein reload' applies a corrected template";

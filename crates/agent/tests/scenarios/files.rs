@@ -234,6 +234,24 @@ fn the_original_contents_are_backed_up_once() {
 }
 
 #[test]
+fn original_is_backed_up_after_a_long_hold() {
+    let entry = RawFile { at_least: Some(2), ..proxy_file() };
+    let mut config = Settings { retry_join: Vec::new(), ..follower(&[entry]) };
+    config.snapshot_path = Some("/s".into());
+    let texts = [("/lb.j2", "{{ members | length }}\n"), ("/lb.cfg", "mine\n")];
+    let mut cluster = Cluster::new([native("beta", 2)]);
+    let at = cluster.start_with(config, texts.map(|(path, text)| (path.to_owned(), text.into())).into());
+    cluster.pass(SECOND * 200);
+    assert_eq!(cluster.hosts[at].file("/lb.cfg"), "mine\n");
+
+    cluster.join(at, 0);
+    cluster.pass(SECOND * 10);
+
+    assert_eq!(cluster.hosts[at].file("/lb.cfg"), "2\n");
+    assert_eq!(cluster.hosts[at].file("/.lb.cfg.before-villein"), "mine\n");
+}
+
+#[test]
 fn nothing_is_written_before_the_cluster_is_reached() {
     let mut cluster = Cluster::new([follower(&[hosts()])]);
     cluster.pass(SECOND * 100);

@@ -296,6 +296,7 @@ impl Group {
         self.created_before = manifest.created;
         let stored = self.stored_sightings(manifest).next();
         self.program.seen_earlier = stored.map(|stored| stored.view);
+        self.program.recall_reached(stored.and_then(|stored| stored.reached));
 
         // A restart would not survive a file that fails its check.
         let fails_check = self.files.iter().any(|file| file.disk.check_failure.is_some());
@@ -326,7 +327,7 @@ impl Group {
     }
 
     fn sighting(&self, view: ProcessView, cx: &Cx<'_>) -> Sighting {
-        Sighting { program: self.program_hash(), boot: boot(cx), view }
+        Sighting { program: self.program_hash(), boot: boot(cx), view, reached: self.program.reached() }
     }
 
     fn stored_sightings(&self, manifest: &Manifest) -> impl Iterator<Item = Sighting> {

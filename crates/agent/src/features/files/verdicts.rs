@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use villein_core::wire::native;
+use villein_model::io::processes::ProcessId;
 use villein_model::io::{FileContents, FileId};
 use xxhash_rust::xxh64::xxh64;
 
@@ -65,6 +66,8 @@ pub(super) struct Sighting {
     pub(super) program: u64,
     pub(super) boot: u64,
     pub(super) view: ProcessView,
+    /// The master that `reload` has reached last, if that has always had an effect.
+    pub(super) reached: Option<ProcessId>,
 }
 
 impl Origin {
@@ -177,7 +180,13 @@ impl Verdicts {
             rules.iter().map(|rule| FileKey::of(&rule.plan.path)).collect();
         configured.extend(rules.iter().flat_map(|rule| mirrors.files(rule)));
         self.is_behind |= self.files.extract_if(.., |file, _| !configured.contains(file)).count() > 0;
-        self.is_behind |= self.histories.extract_if(.., |file, _| !configured.contains(file)).count() > 0;
+
+        // The entry may come back after somebody has edited its file, and only the mark shows that.
+        for (_, history) in self.histories.iter_mut().filter(|(file, _)| !configured.contains(file)) {
+            let kept = History { written: history.written, ..History::default() };
+            self.is_behind |= std::mem::replace(history, kept) != kept;
+        }
+        self.histories.retain(|_, history| *history != History::default());
         self.save(cx);
     }
 }
@@ -247,7 +256,8 @@ mod tests {
             let [entry, template, values] = hashes;
             let verdict = Verdict { accepted: Some(Origin { entry, template, values }), rejected: hashes.to_vec() };
             let files = BTreeMap::from([(FileKey(entry), verdict)]);
-            let sighting = Some(Sighting { program: template, boot: values, view: ProcessView::Own });
+            let reached = Some(ProcessId { pid: byte.into(), start: entry });
+            let sighting = Some(Sighting { program: template, boot: values, view: ProcessView::Own, reached });
             let histories = BTreeMap::from([(FileKey(entry), History { written: Some(values), has_secret: true, sighting })]);
             let mut file = encode(&files, &histories);
             prop_assert_eq!(decode(&file), Some((files, histories)));

@@ -1,6 +1,6 @@
 //! The agent sees the processes of its load balancer, and the entry has no `loaded`.
 
-use super::Site;
+use super::{Site, url};
 use crate::lab::proxy::Proxy;
 use crate::voters::{assert_has, seconds};
 use serde_json::json;
@@ -145,9 +145,37 @@ fn process_that_replaces_the_program_and_ignores_reloads_confirms_no_drain() {
     site.pass(30);
     assert_has(&site.blockers(), "has a leftover process");
 
-    (site.proxy().restarts, site.proxy().busy_until) = (2, Instant::ORIGIN);
+    site.restart_agent();
+    site.pass(30);
+    assert_has(&site.blockers(), "has a leftover process");
+
+    // The next process is out of the command's reach too.
+    site.proxy().restarts = 2;
+    site.pass(30);
+    assert_has(&site.blockers(), "has a leftover process");
+
+    (site.proxy().restarts, site.proxy().busy_until) = (3, Instant::ORIGIN);
     site.start_proxy();
     site.pass(30);
+    assert_eq!((site.blockers(), site.codes()), (String::new(), String::new()));
+}
+
+#[test]
+fn loaded_ends_the_report_of_a_command_that_has_begun_to_use_the_runtime_api() {
+    let mut site = site();
+    (site.proxy().restarts, site.proxy().busy_until) = (1, Instant::NEVER);
+    site.begin_drain(false);
+    site.pass(30);
+    assert_has(&site.blockers(), "has a leftover process");
+
+    site.config["files"][0]["loaded"] = url()["loaded"].clone();
+    site.reload_agent();
+    // The runtime API changes what the program runs, but none of its processes.
+    for _ in 0..30 {
+        site.pass(1);
+        site.start_proxy();
+    }
+
     assert_eq!((site.blockers(), site.codes()), (String::new(), String::new()));
 }
 
@@ -186,6 +214,20 @@ fn edit_is_reported_and_saved_also_across_a_restart() {
         site.pass(2);
         assert_eq!(site.codes(), "");
     }
+}
+
+#[test]
+fn edit_while_the_entry_was_removed_is_saved() {
+    let mut site = site();
+    let entries = std::mem::replace(&mut site.config["files"], json!([]));
+    site.restart_agent();
+    site.write("/lb.cfg", "mine");
+
+    site.config["files"] = entries;
+    site.restart_agent();
+
+    assert_has(&site.file(), "server n1");
+    assert_eq!(site.cluster.hosts[site.at].file("/.lb.cfg.villein-edited"), "mine");
 }
 
 #[test]

@@ -140,7 +140,9 @@ impl Group {
         manifest: &mut Manifest,
         cx: &mut Cx<'_>,
     ) {
-        if end.change.is_ok() || end.has_kept_new {
+        // A file that the update has only looked at may still be somebody else's, and then has no copy yet.
+        let is_untouched = end.change == Ok(Change::None) && record.spared.contains(&end.path);
+        if end.change.is_ok() && !is_untouched || end.has_kept_new {
             manifest.add(&end.path, cx);
         }
 

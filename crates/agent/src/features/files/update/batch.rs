@@ -339,10 +339,11 @@ impl Batch {
 
     pub(super) fn fail_as_kept(&mut self, cause: &Cause) {
         for file in self.files.iter_mut().filter(|file| file.shares_failure()) {
-            file.fail(
-                cause,
-                &format!("the new file was kept, because reloading fails without it too: {LIKELY_CAUSE}"),
-            );
+            // To the operator, the new contents of a rollback are the previous file.
+            let kept = if file.trust == Trust::Restored { "restored" } else { "new" };
+            let sequel =
+                format!("the {kept} file was kept, because reloading fails without it too: {LIKELY_CAUSE}");
+            file.fail(cause, &sequel);
             file.outcome.has_kept_new = true;
         }
     }

@@ -62,8 +62,8 @@ pub(crate) enum ProcessView {
 enum Reach {
     #[default]
     Unknown,
-    /// It has always had an effect, and last on these masters.
-    Masters(Vec<ProcessId>),
+    /// It has always had an effect, and last on this master.
+    Master(ProcessId),
     /// It may have none, because it uses the runtime API, which changes the servers without a new worker.
     RuntimeApi,
 }
@@ -150,8 +150,20 @@ impl Program {
     pub(super) fn on_handover(&mut self, handover: Option<&Handover>) {
         self.leftovers = handover.map_or_default(|handover| handover.leftovers.clone());
         let (reached, _) = handover.map_or_default(Handover::reactions);
-        if !reached.is_empty() && self.reach != Reach::RuntimeApi {
-            self.reach = Reach::Masters(reached);
+        if let Some(master) = reached.first().filter(|_| self.reach != Reach::RuntimeApi) {
+            self.reach = Reach::Master(*master);
+        }
+    }
+
+    /// The master that the reload command has reached last, if it has always had an effect.
+    pub(crate) fn reached(&self) -> Option<ProcessId> {
+        if let Reach::Master(master) = self.reach { Some(master) } else { None }
+    }
+
+    /// Takes that from an earlier agent, so that a restart does not make this one trust a leftover.
+    pub(crate) fn recall_reached(&mut self, master: Option<ProcessId>) {
+        if self.reach == Reach::Unknown {
+            self.reach = master.map_or_default(Reach::Master);
         }
     }
 
@@ -159,10 +171,8 @@ impl Program {
     /// that it has not started may run in its place.
     pub(super) fn without_reaction(&mut self, handover: &Handover) -> Evidence {
         let (_, untouched) = handover.reactions();
-        let is_replaced = matches!(&self.reach, Reach::Masters(reached) if !untouched.iter().any(|id| reached.contains(id)));
+        let is_replaced = self.reached().is_some_and(|master| !untouched.contains(&master));
         if handover.leftovers.iter().any(|worker| is_replaced || self.leftovers.contains(worker)) {
-            // If the command has used the runtime API for the first time, a restart of the program ends this doubt for good.
-            self.reach = Reach::Unknown;
             return Evidence::Unknown(Doubt::Leftover);
         }
 
