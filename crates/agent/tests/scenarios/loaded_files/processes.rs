@@ -219,7 +219,8 @@ fn edit_is_reported_and_saved_also_across_a_restart() {
 #[test]
 fn edit_while_the_entry_was_removed_is_saved() {
     let mut site = site();
-    let entries = std::mem::replace(&mut site.config["files"], json!([]));
+    let entries =
+        std::mem::replace(&mut site.config["files"], json!([{"path": "/hosts", "format": "hosts"}]));
     site.restart_agent();
     site.write("/lb.cfg", "mine");
 
