@@ -2,6 +2,7 @@
 
 mod recordings;
 pub(crate) mod release_0_1;
+mod release_0_10;
 mod release_0_2;
 mod release_0_3;
 mod release_0_4;

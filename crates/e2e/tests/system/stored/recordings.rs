@@ -11,7 +11,7 @@ use villein_core::snapshot::Snapshot;
 use villein_model::io::{Conn, ConnEvent};
 
 /// Each release, with the path of its recording and the number of inputs.
-const RECORDINGS: [(&str, &str, u64); 9] = [
+const RECORDINGS: [(&str, &str, u64); 10] = [
     ("0.1.0", "recording", 199),
     ("0.2.0", "0.2.0/recording", 266),
     ("0.3.0", "0.3.0/recording", 326),
@@ -21,6 +21,7 @@ const RECORDINGS: [(&str, &str, u64); 9] = [
     ("0.7.0", "0.7.0/rel1/recording", 4042),
     ("0.8.0", "0.8.0/rel1/recording", 6667),
     ("0.9.0", "0.9.0/rel1/recording", 7478),
+    ("0.10.0", "0.10.0/rel1/recording", 1614),
 ];
 
 fn path_of(recording: &str) -> PathBuf {
@@ -108,6 +109,11 @@ fn earlier_recording_opens_whole_and_survives_the_current_format() {
 fn replay_of_earlier_recording_ends_at_its_divergence_and_names_its_release() {
     for (release, path, inputs) in RECORDINGS {
         let printed = run(Command::new(Program::Villein.path()).arg("replay").arg(path_of(path)));
+        // A build acts like the latest release until a change affects this recording.
+        if release == RECORDINGS[RECORDINGS.len() - 1].0 && printed.status == Some(0) {
+            assert!(printed.stdout.contains(&format!("==> Replayed {inputs} inputs ")), "{printed:?}");
+            continue;
+        }
         assert_eq!((printed.status, &*printed.stderr), (Some(1), ""), "{release}");
 
         let (before, after) = printed.stdout.split_once("diverges from the recording").expect(release);

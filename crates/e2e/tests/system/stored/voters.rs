@@ -71,6 +71,11 @@ impl Site {
         agent
     }
 
+    /// A command in the network namespace.
+    pub(super) fn command(&self, program: &str) -> Command {
+        self.net.command(program)
+    }
+
     /// Keeps a port of one host open.
     pub(super) fn listen(&self, number: u8, port: u16) -> Spawned {
         let address = format!("{}:{port}", self.ip(number));
