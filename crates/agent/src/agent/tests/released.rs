@@ -3,6 +3,7 @@
 //! The format is positional, so any change to a type in a message changes it. Never rewrite `tests/golden/messages-0.6.0`: a
 //! failure here means that agents of that release no longer understand this one.
 
+mod since_0_10;
 mod since_0_7;
 mod since_0_8;
 mod since_0_9;
