@@ -1,18 +1,20 @@
-//! The requests and replies that releases 0.6.0 to 0.9.0 have added. During an upgrade, a command and its agent are of different releases.
+//! The requests and replies that releases 0.6.0 to 0.10.0 have added. During an upgrade, a command and its agent are of different releases.
 
 use std::fmt::Debug;
 use villein_rpc::config::{ConfigValue, Configuration};
+use villein_rpc::drain::{AwaitDrain, DrainWithReason};
 use villein_rpc::duties::DismissMoves;
 use villein_rpc::expel::{Expel, Expelled};
-use villein_rpc::instances::{HttpsListener, Instances};
+use villein_rpc::instances::{HttpsListener, Instances, InstancesOf, scope};
+use villein_rpc::jobs::{JobReport, JobRun, Jobs, RunJob};
 use villein_rpc::kv::{self, KvOp, KvReply, KvRequest};
 use villein_rpc::reload::{
     self, Change, CheckRun, FileChange, Harm, Progress, Reload, ReloadReport, SettingChange,
 };
-use villein_rpc::request::{Doctor, Exec, ExecProof};
+use villein_rpc::request::{Doctor, DrainService, Exec, ExecProof, StatusOf};
 use villein_rpc::response::{
     Account, Duties, DutyAddresses, Finding, FromReply, HostHealth, JobStatus, SiteStatus, Status,
-    StatusFault, Trace, site_health,
+    StatusFault, Trace, UnreachableBackends, site_health,
 };
 use villein_rpc::voters::{ChangeVoters, Margin, MarginFor, VotersChanged, intent};
 use villein_rpc::{Decoder, Reply, Request};
@@ -21,6 +23,7 @@ const RELEASED: &str = include_str!("../golden/0.6.0.txt");
 const RELEASED_0_7: &str = include_str!("../golden/0.7.0.txt");
 const RELEASED_0_8: &str = include_str!("../golden/0.8.0.txt");
 const RELEASED_0_9: &str = include_str!("../golden/0.9.0.txt");
+const RELEASED_0_10: &str = include_str!("../golden/0.10.0.txt");
 
 /// The line of a request, whose bytes must decode to the same request.
 fn request_line(request: &Request) -> String {
@@ -335,4 +338,97 @@ fn sites_line() -> String {
     };
     let status = Status { sites: vec![site], jobs: vec![job], ..Status::default() };
     reply_line("status", Reply::Status, &status)
+}
+
+#[test]
+fn messages_of_0_10_decode_and_are_sent_unchanged() {
+    let doctor = Request::Doctor(Doctor { nodes: vec!["b".into()], only_reachability: true });
+    let lines = [job_lines(), scope_lines(), drain_lines(), site_lines(), vec![request_line(&doctor)]];
+    assert_eq!(lines.concat(), RELEASED_0_10.lines().collect::<Vec<_>>());
+}
+
+fn job_lines() -> Vec<String> {
+    let run = JobRun {
+        node: "b".into(),
+        scheduled: 1,
+        started: 2,
+        ended: 3,
+        result: "failed".into(),
+        exit_status: 4,
+        text: "text".into(),
+    };
+    let job = JobStatus {
+        name: "backup".into(),
+        health: "failed".into(),
+        hosts: Vec::new(),
+        schedule: "0 3 * * *".into(),
+        zone: "UTC".into(),
+        next: 5,
+        runs: vec![run.clone()],
+        problem: "problem".into(),
+    };
+    vec![
+        request_line(&Request::Jobs),
+        reply_line("jobs", Reply::Jobs, &Jobs { jobs: vec![job], offset: -6 }),
+        request_line(&Request::RunJob(RunJob { name: "backup".into() })),
+        reply_line("run-job", Reply::JobRun, &run),
+        request_line(&Request::JobReport(JobReport { name: "backup".into(), report: "report".into() })),
+    ]
+}
+
+fn scope_lines() -> Vec<String> {
+    use scope::{MEMBERS, NAMES, OWN_HOST, OWN_SERVICES, PROVIDERS};
+
+    let request = |scope: &str| {
+        request_line(&Request::Instances(InstancesOf {
+            services: vec!["web".into()],
+            scope: scope.into(),
+            nodes: vec!["b".into()],
+            id: "blue".into(),
+        }))
+    };
+    let names =
+        Instances { names: vec!["web".into()], other_names: vec!["mailer".into()], ..Instances::default() };
+
+    let mut lines = Vec::from([OWN_HOST, PROVIDERS, OWN_SERVICES, NAMES, MEMBERS].map(request));
+    lines.push(reply_line("instances", Reply::Instances, &names));
+    lines
+}
+
+fn drain_lines() -> Vec<String> {
+    let drain = DrainService { name: "web".into(), off: false, seconds: 1, has_more: true };
+    let explained =
+        DrainWithReason { name: "web".into(), seconds: 1, reason: "reason".into(), has_more: true };
+    let barrier = AwaitDrain { service: "web".into(), timeout: 2, has_more: true, ..AwaitDrain::default() };
+
+    let backends = || vec!["10.0.0.2:80".into()];
+    let question = StatusOf { among: vec!["b".into()], probe: backends(), ..StatusOf::default() };
+    let fault =
+        StatusFault { code: "backend-unreachable".into(), backends: backends(), ..StatusFault::default() };
+    let unreachable = vec![UnreachableBackends { node: "a".into(), backends: backends() }];
+    let status = Status { faults: vec![fault], unreachable, ..Status::default() };
+    vec![
+        request_line(&Request::DrainService(drain)),
+        request_line(&Request::DrainWithReason(explained)),
+        request_line(&Request::AwaitDrain(barrier)),
+        request_line(&Request::Status(question)),
+        reply_line("status", Reply::Status, &status),
+        reply_line("margin", Reply::Margin, &Margin { forgets_drains: true, ..Margin::default() }),
+    ]
+}
+
+fn site_lines() -> Vec<String> {
+    let site = SiteStatus { name: "shop.example".into(), check: "sites".into(), ..SiteStatus::default() };
+    let change = Trace { at: 1, by: "b".into(), kind: "site-failed".into(), offset: -5, what: "what".into() };
+    let account = Account {
+        node: "shop.example".into(),
+        is_site: true,
+        site_services: vec!["web".into()],
+        site_changes: vec![change],
+        ..Account::default()
+    };
+    vec![
+        reply_line("status", Reply::Status, &Status { sites: vec![site], ..Status::default() }),
+        reply_line("why", Reply::Account, &account),
+    ]
 }
