@@ -26,6 +26,22 @@ fn released(name: &str) -> Vec<u8> {
     bytes_in(MESSAGES, name)
 }
 
+/// Asserts that these are the released bytes, and returns them.
+fn pinned(messages: &str, name: &str, encoded: &[u8]) -> Vec<u8> {
+    let bytes = bytes_in(messages, name);
+    assert_eq!(encoded, bytes, "{name}");
+    bytes
+}
+
+/// Asserts that each code of a golden file is known and has its released alert ID, unless it is no longer reported.
+fn assert_codes_are_released(problems: &str, removed: &[&str]) {
+    let lines = problems.lines().map(|line| line.split_once(' ').expect("it has two fields"));
+    for (code, id) in lines.filter(|(code, _)| !removed.contains(code)) {
+        assert!(villein_model::problem::Code::parse(code).is_some(), "{code}");
+        assert_eq!(format!("{:016x}", since_0_7::problem(code, false).alert_id(b"b").0), id, "{code}");
+    }
+}
+
 fn bytes_in(messages: &str, name: &str) -> Vec<u8> {
     let line = messages.lines().filter_map(|line| line.split_once(' ')).find(|(found, _)| *found == name);
     let (_, digits) = line.unwrap_or_else(|| panic!("the release has no message {name}"));

@@ -4,6 +4,7 @@
 //! release no longer understand each other.
 
 use super::since_0_7::{assert_json_is_released, encode, problem};
+use super::{assert_codes_are_released, pinned};
 use crate::features::files::verdicts;
 use std::net::SocketAddr;
 use villein_config::guard::protocol::{GuardOrder, RunOrder, RunReport, RunStage};
@@ -12,7 +13,6 @@ use villein_model::jobs::Outcome;
 use villein_model::marker::Marker;
 use villein_model::outages::OutageDigest;
 use villein_model::peer::{ExamKind, Examine, HostReport, PeerMessage, Recalled, trailer};
-use villein_model::problem::Code;
 use villein_model::report_details::{ReportDetails, SiteChangeLine, SiteGroup};
 use villein_model::site_change::{RecalledSite, SiteChange, SiteState};
 
@@ -22,13 +22,6 @@ const MESSAGES: &str = include_str!("../../../../tests/golden/messages-0.10.0");
 /// One new problem in each line: its code, a space, and the ID of its alert with the name `web` on the host `b`.
 const PROBLEMS: &str = include_str!("../../../../tests/golden/problems-0.10.0");
 
-/// Asserts that these are the released bytes, and returns them.
-fn pinned(name: &str, encoded: &[u8]) -> Vec<u8> {
-    let bytes = super::bytes_in(MESSAGES, name);
-    assert_eq!(encoded, bytes, "{name}");
-    bytes
-}
-
 fn backends() -> Vec<SocketAddr> {
     ["10.0.0.2:80", "[2001:db8::2]:443"].map(|text| text.parse().expect("it is an address")).into()
 }
@@ -36,11 +29,7 @@ fn backends() -> Vec<SocketAddr> {
 /// With another ID, a problem would be reported a second time during an upgrade.
 #[test]
 fn codes_are_known_and_keep_their_alert_ids() {
-    for line in PROBLEMS.lines() {
-        let (code, id) = line.split_once(' ').expect("it has two fields");
-        assert!(Code::parse(code).is_some(), "{code}");
-        assert_eq!(format!("{:016x}", problem(code, false).alert_id(b"b").0), id, "{code}");
-    }
+    assert_codes_are_released(PROBLEMS, &[]);
 }
 
 #[test]
@@ -49,7 +38,7 @@ fn probes_of_backends_decode_and_are_sent_unchanged() {
         ("probe-backends", PeerMessage::ProbeBackends(backends())),
         ("unreachable-backends", PeerMessage::UnreachableBackends(backends())),
     ] {
-        assert_eq!(PeerMessage::decode(&pinned(name, &message.encode())), Some(message));
+        assert_eq!(PeerMessage::decode(&pinned(MESSAGES, name, &message.encode())), Some(message));
     }
 }
 
@@ -61,7 +50,7 @@ fn kinds_of_network_tests_decode_and_are_sent_unchanged() {
         ("examine-fast", ExamKind::Fast),
         ("examine-reachability", ExamKind::Reachability),
     ] {
-        let bytes = pinned(name, &trailer::with_exam_kind(&message, kind));
+        let bytes = pinned(MESSAGES, name, &trailer::with_exam_kind(&message, kind));
         assert_eq!(PeerMessage::decode(&bytes).as_ref(), Some(&message));
         assert_eq!(trailer::exam_kind(&bytes), kind);
     }
@@ -71,7 +60,7 @@ fn kinds_of_network_tests_decode_and_are_sent_unchanged() {
 fn confirmations_of_drains_decode_and_are_sent_unchanged() {
     let message = PeerMessage::DrainProgress(None);
     for (name, lacks_consumers) in [("confirmed", false), ("confirmed-without-consumers", true)] {
-        let bytes = pinned(name, &trailer::with_lacks_consumers(&message, lacks_consumers));
+        let bytes = pinned(MESSAGES, name, &trailer::with_lacks_consumers(&message, lacks_consumers));
         assert_eq!(PeerMessage::decode(&bytes).as_ref(), Some(&message));
         assert_eq!(trailer::lacks_consumers(&bytes), Some(lacks_consumers));
     }
@@ -90,7 +79,7 @@ fn recalled_site_decodes_and_is_sent_unchanged() {
     let site = RecalledSite { services: vec!["web".into()], changes };
     let message = PeerMessage::Recalled(Recalled::default());
 
-    let bytes = pinned("recalled-site", &trailer::with_recalled_site(&message, Some(&site)));
+    let bytes = pinned(MESSAGES, "recalled-site", &trailer::with_recalled_site(&message, Some(&site)));
     assert_eq!((PeerMessage::decode(&bytes), trailer::recalled_site(&bytes)), (Some(message), Some(site)));
 }
 
@@ -113,7 +102,7 @@ fn report_with_backends_and_site_groups_decodes_and_is_sent_unchanged() {
     };
     let outages: OutageDigest = postcard::from_bytes(&[21, 22, 23, 24, 25, 26, 1]).expect("it is a digest");
 
-    let decoded = HostReport::decode(&pinned("report", &report.clone().encode(outages, &[])));
+    let decoded = HostReport::decode(&pinned(MESSAGES, "report", &report.clone().encode(outages, &[])));
     assert_eq!(decoded, Some(report));
 }
 
@@ -122,7 +111,8 @@ fn markers_decode_and_are_sent_unchanged() {
     let markers = [Marker::MayFail("db".into()), Marker::MayFail("db:main".into()), Marker::SiteChecks];
     let sent = List::new(markers.iter().map(Marker::encode).collect()).expect("it is valid");
 
-    let list: List = postcard::from_bytes(&pinned("markers", &encode(&sent))).expect("it is a list");
+    let list: List =
+        postcard::from_bytes(&pinned(MESSAGES, "markers", &encode(&sent))).expect("it is a list");
     assert_eq!(Marker::all_in(&list).collect::<Vec<_>>(), markers);
 }
 

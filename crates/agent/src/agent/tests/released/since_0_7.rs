@@ -4,6 +4,7 @@
 //! release no longer understand each other.
 
 use super::group;
+use super::{assert_codes_are_released, pinned};
 use crate::cx::host_records;
 use crate::records::{catalog_file, catch_up};
 use serde::Serialize;
@@ -24,7 +25,7 @@ use villein_model::leaders::{OUTRANKED, Table, Term, TermId};
 use villein_model::marker::Marker;
 use villein_model::outages::OutageDigest;
 use villein_model::peer::{HostReport, PeerMessage, trailer};
-use villein_model::problem::{Acceptance, Age, Code, Coding, Problem, ReleasedProblem, Severity};
+use villein_model::problem::{Acceptance, Age, Coding, Problem, ReleasedProblem, Severity};
 use villein_model::service::Provider;
 use villein_model::service::testing::provider;
 
@@ -34,19 +35,12 @@ const MESSAGES: &str = include_str!("../../../../tests/golden/messages-0.7.0");
 /// One problem in each line: its code, a space, and the ID of its alert with the name `web` on the host `b`.
 const PROBLEMS: &str = include_str!("../../../../tests/golden/problems-0.7.0");
 
-/// Asserts that these are the released bytes, and returns them.
-fn pinned(name: &str, encoded: &[u8]) -> Vec<u8> {
-    let bytes = super::bytes_in(MESSAGES, name);
-    assert_eq!(encoded, bytes, "{name}");
-    bytes
-}
-
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
     postcard::to_vec(value).expect("a vector has room")
 }
 
 fn assert_is_released(name: &str, message: &PeerMessage<'_>) {
-    let bytes = pinned(name, &message.encode());
+    let bytes = pinned(MESSAGES, name, &message.encode());
     assert_eq!(PeerMessage::decode(&bytes).as_ref(), Some(message), "{name}");
 }
 
@@ -67,7 +61,7 @@ pub(super) fn assert_json_is_released<T: Debug + DeserializeOwned + PartialEq + 
 #[test]
 fn start_of_a_moved_duty_decodes_and_is_sent_unchanged() {
     let claimed = PeerMessage::Claimed(Ok(11));
-    let bytes = pinned("claimed", &trailer::with_reports_start(&claimed, true));
+    let bytes = pinned(MESSAGES, "claimed", &trailer::with_reports_start(&claimed, true));
     assert_eq!((PeerMessage::decode(&bytes), trailer::reports_start(&bytes)), (Some(claimed), true));
 
     assert_is_released("ask-started", &PeerMessage::AskStarted(b"job"));
@@ -121,7 +115,7 @@ fn report_with_codes_decodes_and_is_sent_unchanged() {
     };
     let outages: OutageDigest = postcard::from_bytes(&[21, 22, 23, 24, 25, 26, 1]).expect("it is a digest");
 
-    let bytes = pinned("report", &report.clone().encode(outages, &[]));
+    let bytes = pinned(MESSAGES, "report", &report.clone().encode(outages, &[]));
     assert_eq!(HostReport::decode(&bytes), Some(report));
     assert_eq!(trailer::outage_digest(&bytes), Some(outages));
 }
@@ -135,21 +129,14 @@ fn coding_with_own_words_decodes_and_is_sent_unchanged() {
         what: Some("what".into()),
         remedy: Some("remedy".into()),
     };
-    assert_eq!(postcard::from_bytes(&pinned("coding", &encode(&coding))), Ok(coding));
+    assert_eq!(postcard::from_bytes(&pinned(MESSAGES, "coding", &encode(&coding))), Ok(coding));
 }
 
 /// With another ID, a problem would be reported a second time during an upgrade.
 #[test]
 fn codes_are_known_and_keep_their_alert_ids() {
-    for line in PROBLEMS.lines() {
-        let (code, id) = line.split_once(' ').expect("it has two fields");
-        // This release never reports this warning, and passes it on like the codes of any other release.
-        if code == "duty-ends-in-ignored" {
-            continue;
-        }
-        assert!(Code::parse(code).is_some(), "{code}");
-        assert_eq!(format!("{:016x}", problem(code, false).alert_id(b"b").0), id, "{code}");
-    }
+    // This release never reports this warning, and passes it on like the codes of any other release.
+    assert_codes_are_released(PROBLEMS, &["duty-ends-in-ignored"]);
 }
 
 /// A ledger with each kind of end, and with one alert that has no details.
@@ -199,8 +186,8 @@ fn alerts_with_details_decode_and_are_sent_unchanged() {
         approved,
         digest: None,
     };
-    assert_eq!(Exchange::decode(&pinned("alerts", &exchange.clone().encode())), Some(exchange));
-    assert_eq!(Ledger::decode(&pinned("alerts-file", &ledger().encode())), Some(ledger()));
+    assert_eq!(Exchange::decode(&pinned(MESSAGES, "alerts", &exchange.clone().encode())), Some(exchange));
+    assert_eq!(Ledger::decode(&pinned(MESSAGES, "alerts-file", &ledger().encode())), Some(ledger()));
 }
 
 #[test]
@@ -222,7 +209,8 @@ fn catalog_markers_decode_and_are_sent_unchanged() {
     );
 
     let sent = List::new(entries).expect("it is valid");
-    let list: List = postcard::from_bytes(&pinned("markers", &encode(&sent))).expect("it is a list");
+    let list: List =
+        postcard::from_bytes(&pinned(MESSAGES, "markers", &encode(&sent))).expect("it is a list");
     assert_eq!(Marker::all_in(&list).collect::<Vec<_>>(), markers);
 
     let host = Provider::new(provider("", "").member, Some(&Arc::new(list)));
@@ -290,7 +278,8 @@ fn catalog_amendment_is_applied_and_stored_unchanged() {
         (Text::from(host), vec![10_u8, 0, 0, 1], version, list)
     };
     let entries = [entry("a", 11, 1), entry("b", 12, 2), entry("c", 13, 3)];
-    let file = pinned("catalog-file", &amended(b"villein catalog 1\n", &entries, &entry("b", 14, 4)));
+    let file =
+        pinned(MESSAGES, "catalog-file", &amended(b"villein catalog 1\n", &entries, &entry("b", 14, 4)));
     assert_eq!(catalog_file::decode(&file), [entry("a", 11, 1), entry("b", 14, 4)]);
 }
 
@@ -301,7 +290,8 @@ fn members_amendment_is_applied_and_stored_unchanged() {
         (Text::from(host), addr, has_failed, Tags::new(), [1_u8, 2, 3, 4, 5, 6])
     };
     let entries = ["a", "b", "c"].map(|host| entry(host, false));
-    let file = pinned("members-file", &amended(b"villein members 1\n", &entries, &entry("b", true)));
+    let file =
+        pinned(MESSAGES, "members-file", &amended(b"villein members 1\n", &entries, &entry("b", true)));
 
     let members: Vec<_> =
         catch_up::decode(&file).into_iter().map(|member| (member.name, member.status)).collect();
@@ -315,7 +305,8 @@ fn heartbeat_after_the_terms_decodes_and_is_stored_unchanged() {
     let mut table = Table::default();
     table.merge(vec![term.clone()]);
 
-    let stored = Table::decode(&pinned("leaders-file", &table.encode(Some(13)))).expect("it is intact");
+    let stored =
+        Table::decode(&pinned(MESSAGES, "leaders-file", &table.encode(Some(13)))).expect("it is intact");
     assert_eq!((stored.terms, stored.heartbeat), (vec![term], Some(13)));
 }
 

@@ -5,6 +5,7 @@
 //! release no longer understand each other.
 
 use super::since_0_7::{amended, assert_json_is_released, encode, problem};
+use super::{assert_codes_are_released, pinned};
 use crate::cx::file_stamps::{FileKey, FileStamp};
 use crate::features::duties::standbys;
 use crate::features::files::wanted_services::{self, Supply};
@@ -22,7 +23,7 @@ use villein_model::io::tls::Validity;
 use villein_model::marker::{CheckStage, Marker};
 use villein_model::outages::OutageDigest;
 use villein_model::peer::{HostReport, PeerMessage, trailer};
-use villein_model::problem::{Code, Dependency};
+use villein_model::problem::Dependency;
 use villein_model::service::endpoint::Endpoint;
 use villein_model::service::testing::{provider, shown};
 use villein_model::service::twin::Twin;
@@ -36,25 +37,11 @@ const PROBLEMS: &str = include_str!("../../../../tests/golden/problems-0.8.0");
 
 const VALIDITY: Validity = Validity { not_before: -11, not_after: 12 };
 
-/// Asserts that these are the released bytes, and returns them.
-fn pinned(name: &str, encoded: &[u8]) -> Vec<u8> {
-    let bytes = super::bytes_in(MESSAGES, name);
-    assert_eq!(encoded, bytes, "{name}");
-    bytes
-}
-
 /// With another ID, a problem would be reported a second time during an upgrade.
 #[test]
 fn codes_are_known_and_keep_their_alert_ids() {
-    for line in PROBLEMS.lines() {
-        let (code, id) = line.split_once(' ').expect("it has two fields");
-        // This release never reports these notes, and passes them on like the codes of any other release.
-        if matches!(code, "registration-name-lost" | "file-mounted") {
-            continue;
-        }
-        assert!(Code::parse(code).is_some(), "{code}");
-        assert_eq!(format!("{:016x}", problem(code, false).alert_id(b"b").0), id, "{code}");
-    }
+    // This release never reports these notes, and passes them on like the codes of any other release.
+    assert_codes_are_released(PROBLEMS, &["registration-name-lost", "file-mounted"]);
 }
 
 #[test]
@@ -72,7 +59,7 @@ fn report_with_dependencies_decodes_and_is_sent_unchanged() {
     };
     let outages: OutageDigest = postcard::from_bytes(&[21, 22, 23, 24, 25, 26, 1]).expect("it is a digest");
 
-    let bytes = pinned("report", &report.clone().encode(outages, &[]));
+    let bytes = pinned(MESSAGES, "report", &report.clone().encode(outages, &[]));
     assert_eq!(HostReport::decode(&bytes), Some(report));
     assert_eq!(trailer::outage_digest(&bytes), Some(outages));
 }
@@ -87,7 +74,7 @@ fn audit_with_an_accepted_finding_decodes_and_is_sent_unchanged() {
     assert_eq!(findings[2].weight_and_code(), ("note", "rpc-open"));
 
     let message = PeerMessage::Audited(findings.into());
-    assert_eq!(PeerMessage::decode(&pinned("audited", &message.encode())), Some(message));
+    assert_eq!(PeerMessage::decode(&pinned(MESSAGES, "audited", &message.encode())), Some(message));
 }
 
 #[test]
@@ -96,7 +83,8 @@ fn markers_of_checks_decode_and_are_sent_unchanged() {
     let markers = stages.map(|stage| Marker::Check { duty: "job".into(), stage });
     let sent = List::new(markers.iter().map(Marker::encode).collect()).expect("it is valid");
 
-    let list: List = postcard::from_bytes(&pinned("markers", &encode(&sent))).expect("it is a list");
+    let list: List =
+        postcard::from_bytes(&pinned(MESSAGES, "markers", &encode(&sent))).expect("it is a list");
     assert_eq!(Marker::all_in(&list).collect::<Vec<_>>(), markers);
 }
 
@@ -114,13 +102,14 @@ fn twins_and_sent_addresses_decode_and_are_sent_unchanged() {
     ];
     let sent = List::new(entries.iter().map(Endpoint::listed).collect()).expect("it is valid");
 
-    let list: List = postcard::from_bytes(&pinned("twins", &encode(&sent))).expect("it is a list");
+    let list: List = postcard::from_bytes(&pinned(MESSAGES, "twins", &encode(&sent))).expect("it is a list");
     let host = Provider::new(provider("", "").member, Some(&Arc::new(list)));
     assert_eq!(shown(host.all_instances()), "web:a healthy");
     assert_eq!(shown(host.consul_instances()), "web:a unhealthy, web:b healthy");
 
     let named = registration("c", State::Well);
     let entry = postcard::from_bytes::<List>(&pinned(
+        MESSAGES,
         "sent-address",
         &encode(&List::new(vec![named.listed()]).expect("it is valid")),
     ));
@@ -143,7 +132,7 @@ fn encrypted_values_are_decrypted_and_stored_unchanged() {
     {
         let mut ops = [Op { value: plain.into(), ..Op::new(Verb::Set, "secret/a".into()) }];
         prefixes.encrypt(&mut ops, Mode::Usual).expect("it has the key");
-        let stored = Text::from(pinned(name, &ops[0].value));
+        let stored = Text::from(pinned(MESSAGES, name, &ops[0].value));
         assert_eq!(prefixes.decrypt(b"secret/a", &stored), Ok(plain.into()));
     }
 }
@@ -182,8 +171,11 @@ fn stamps_in_the_catalog_are_no_hosts() {
     let stamp = |name: &str, text: &str| (Text::from(name), text.as_bytes().to_vec(), 0_u64, List::default());
     let host = (Text::from("a"), vec![10, 0, 0, 1], 11, List::default());
     let entries = [host.clone(), stamp("\0file a9", "1 2 3"), stamp("\0file b9", "4 5 6")];
-    let file =
-        pinned("catalog-file", &amended(b"villein catalog 1\n", &entries, &stamp("\0file a9", "1 3 7")));
+    let file = pinned(
+        MESSAGES,
+        "catalog-file",
+        &amended(b"villein catalog 1\n", &entries, &stamp("\0file a9", "1 3 7")),
+    );
     assert_eq!(catalog_file::decode(&file), [host]);
 }
 

@@ -5,6 +5,7 @@
 
 use super::group;
 use super::since_0_7::{assert_json_is_released, encode, ledger, problem};
+use super::{assert_codes_are_released, pinned};
 use crate::features::files::verdicts;
 use crate::records::departures;
 use villein_config::guard::protocol::GuardStatus;
@@ -14,7 +15,6 @@ use villein_model::alerts::{AlertId, Exchange, Ledger, News};
 use villein_model::marker::Marker;
 use villein_model::outages::{DepartureMemory, OutageDigest, Outages};
 use villein_model::peer::{HostReport, PeerMessage, trailer};
-use villein_model::problem::Code;
 use villein_model::report_details::{JobCheck, ReportDetails, SiteRequest, SiteResult};
 
 /// One message in each line: its name, a space, and its bytes in hexadecimal.
@@ -23,25 +23,11 @@ const MESSAGES: &str = include_str!("../../../../tests/golden/messages-0.9.0");
 /// One new problem in each line: its code, a space, and the ID of its alert with the name `web` on the host `b`.
 const PROBLEMS: &str = include_str!("../../../../tests/golden/problems-0.9.0");
 
-/// Asserts that these are the released bytes, and returns them.
-fn pinned(name: &str, encoded: &[u8]) -> Vec<u8> {
-    let bytes = super::bytes_in(MESSAGES, name);
-    assert_eq!(encoded, bytes, "{name}");
-    bytes
-}
-
 /// With another ID, a problem would be reported a second time during an upgrade.
 #[test]
 fn codes_are_known_and_keep_their_alert_ids() {
-    for line in PROBLEMS.lines() {
-        let (code, id) = line.split_once(' ').expect("it has two fields");
-        // This note of `doctor` was never an alert, and its cause is gone.
-        if code == "file-loaded-unset" {
-            continue;
-        }
-        assert!(Code::parse(code).is_some(), "{code}");
-        assert_eq!(format!("{:016x}", problem(code, false).alert_id(b"b").0), id, "{code}");
-    }
+    // This note of `doctor` was never an alert, and its cause is gone.
+    assert_codes_are_released(PROBLEMS, &["file-loaded-unset"]);
 }
 
 /// With another digest for the same ledger, the hosts would send each other all alerts in every exchange.
@@ -56,7 +42,7 @@ fn alerts_with_a_digest_decode_and_are_sent_unchanged() {
             approved: Some(vec![News { id: AlertId(202), sequence: 11 }]),
             digest: Some(ledger().digest()),
         };
-        assert_eq!(Exchange::decode(&pinned(name, &exchange.clone().encode())), Some(exchange));
+        assert_eq!(Exchange::decode(&pinned(MESSAGES, name, &exchange.clone().encode())), Some(exchange));
     }
 }
 
@@ -69,7 +55,7 @@ fn outages_with_departure_memory_decode_and_are_sent_unchanged() {
     ];
 
     for (name, memory) in memories {
-        let bytes = pinned(name, &trailer::with_departure_memory(&message, &memory));
+        let bytes = pinned(MESSAGES, name, &trailer::with_departure_memory(&message, &memory));
         assert_eq!(PeerMessage::decode(&bytes).as_ref(), Some(&message));
         assert_eq!(trailer::departure_memory(&bytes), Some(memory));
     }
@@ -89,7 +75,7 @@ fn report_with_sites_and_job_checks_decodes_and_is_sent_unchanged() {
     };
     let outages: OutageDigest = postcard::from_bytes(&[21, 22, 23, 24, 25, 26, 1]).expect("it is a digest");
 
-    let decoded = HostReport::decode(&pinned("report", &report.clone().encode(outages, &[])));
+    let decoded = HostReport::decode(&pinned(MESSAGES, "report", &report.clone().encode(outages, &[])));
     assert_eq!(decoded, Some(report));
 }
 
@@ -98,7 +84,8 @@ fn markers_decode_and_are_sent_unchanged() {
     let markers = [Marker::EncryptedPrefix("secret/".into()), Marker::HostWarning];
     let sent = List::new(markers.iter().map(Marker::encode).collect()).expect("it is valid");
 
-    let list: List = postcard::from_bytes(&pinned("markers", &encode(&sent))).expect("it is a list");
+    let list: List =
+        postcard::from_bytes(&pinned(MESSAGES, "markers", &encode(&sent))).expect("it is a list");
     assert_eq!(Marker::all_in(&list).collect::<Vec<_>>(), markers);
 }
 
